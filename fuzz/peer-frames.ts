@@ -19,7 +19,7 @@ import { fromHex, toHex } from "../test/support/decoding.ts";
 import { checkPaxosDecoder } from "../test/support/paxos/paxos-values.ts";
 import { main } from "./harness.ts";
 
-const claim = {
+const identity = {
   node: 2,
   storageId: "d2".repeat(16),
   boot: 7,
@@ -30,7 +30,7 @@ const claim = {
   address: "10.0.0.2:7000",
 } as unknown as PeerIdentity;
 const parts = [new Uint8Array([1, 2, 3]), new Uint8Array(), new Uint8Array(200)];
-const { node, storageId } = claim;
+const { node, storageId } = identity;
 const address = "10.0.0.2:7000";
 const charter = { clusterId: "c1".repeat(16), founders: [{ id: node, storageId, address }] };
 const configuration = {
@@ -43,13 +43,13 @@ const configuration = {
 await main({
   name: "peer-frames",
   corpus: [
-    encodeRequest({ type: "hello", version, claim, toNode: 1, lane: "bulk" }),
+    encodeRequest({ type: "hello", version, identity, toNode: 1, lane: "bulk" }),
     encodeRequest({ type: "messages", parts, unfinished: false, checksums: [1, 2, 3] }),
     encodeRequest({ type: "messages", parts, unfinished: true }),
     encodeRequest({ type: "forming", bytes: new Uint8Array([0x91, 1]) }),
     encodeRequest({ type: "question", bytes: new Uint8Array([0x92, 1, 0xc0]) }),
     encodeRequest({ type: "bye" }),
-    encodeResponse({ type: "welcome", version, claim }),
+    encodeResponse({ type: "welcome", version, identity }),
     encodeResponse({ type: "refusal", fault: "wrong-cluster", detail: "another cluster" }),
     encodeResponse({ type: "heard", frames: 2 ** 40 }),
     encodeResponse({ type: "answer", bytes: new Uint8Array([0x90]) }),

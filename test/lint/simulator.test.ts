@@ -14,7 +14,7 @@ describe("the simulator does not depend on the rules of the protocol", () => {
   const VALUES: Readonly<Record<string, readonly string[]>> = {
     genesis: ["genesisOf"],
     options: ["resolveCoreOptions"],
-    "peer-sessions": ["PeerSessions"],
+    "known-processes": ["KnownProcesses"],
     entry: ["continues", "RECORD_OVERHEAD"],
     "message-codec": ["messageCodec"],
   };

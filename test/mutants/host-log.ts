@@ -15,7 +15,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
       {
         file: "src/backends/host-log/replica.ts",
         find: " || seen.epoch !== epoch) return false",
-        replace: ' || (body.type === "claim" && seen.epoch !== epoch)) return false',
+        replace: ' || (body.type === "bid" && seen.epoch !== epoch)) return false',
       },
     ],
     tests: answers,

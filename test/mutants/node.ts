@@ -356,7 +356,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: `${PAXOS}transport/peer-admission.ts`,
-        find: " && !succeeds(this.#self, claim)",
+        find: " && !succeeds(this.#self, identity)",
         replace: "",
       },
     ],
@@ -722,10 +722,10 @@ export const NODE_MUTANTS: readonly Mutant[] = [
       },
       {
         file: `${PAXOS}transport/peer-admission.ts`,
-        find: `claim.clusterId !== undefined &&
+        find: `identity.clusterId !== undefined &&
       self.clusterId !== undefined &&
-      claim.clusterId !== self.clusterId`,
-        replace: "claim.clusterId === 'none'",
+      identity.clusterId !== self.clusterId`,
+        replace: "identity.clusterId === 'none'",
       },
     ],
     tests: ["test/unit/paxos/peer-admission.test.ts"],
@@ -735,7 +735,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: `${PAXOS}transport/lost-connections.ts`,
-        find: "if (session.streams.size > 0) return;",
+        find: "if (control.streams.size > 0) return;",
         replace: "",
       },
     ],
@@ -751,8 +751,8 @@ export const NODE_MUTANTS: readonly Mutant[] = [
       },
       {
         file: `${PAXOS}transport/lost-connections.ts`,
-        find: `if (ending === "broken") session.hasBroken`,
-        replace: `if (ending !== "unused") session.hasBroken`,
+        find: `if (ending === "broken") control.hasBroken`,
+        replace: `if (ending !== "unused") control.hasBroken`,
       },
     ],
     tests: TRANSPORT,

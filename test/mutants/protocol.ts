@@ -430,7 +430,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
     breaks: ["wrong-disk"],
     edits: [
       {
-        file: "src/paxos/transport/peer-sessions.ts",
+        file: "src/paxos/transport/known-processes.ts",
         find: `      known.disputed = true;
 `,
         replace: "",

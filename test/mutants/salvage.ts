@@ -27,18 +27,18 @@ export const SALVAGE_MUTANTS: readonly Mutant[] = [
     tests: RULES,
   },
   {
-    name: "a salvage stops only at the record that reveals a missing claim",
+    name: "a salvage stops only at the record that reveals a missing bid",
     breaks: ["embedded"],
     edits: [{ file: CHECKS, find: "Math.min(seen.epoch, position)", replace: "position" }],
     tests: RULES,
   },
   {
-    name: "a salvage misses a claim behind a later one",
+    name: "a salvage misses a bid behind a later one",
     breaks: ["embedded"],
     edits: [
       {
         file: CHECKS,
-        find: "seen.epoch > this.#state.epoch && !this.#claims.has(seen.epoch)",
+        find: "seen.epoch > this.#state.epoch && !this.#bids.has(seen.epoch)",
         replace: "seen.epoch > this.#epoch",
       },
     ],
@@ -50,38 +50,38 @@ export const SALVAGE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: CHECKS,
-        find: "return !followsClaim || listCommands(record).some(isEffectsFrame);",
+        find: "return !followsBid || listCommands(record).some(isEffectsFrame);",
         replace: "return listCommands(record).some(isEffectsFrame);",
       },
     ],
     tests: RULES,
   },
   {
-    name: "a salvage lets a round skip serials after a claim",
+    name: "a salvage lets a round skip serials after a bid",
     breaks: ["embedded"],
     edits: [
       {
         file: CHECKS,
-        find: "!followsClaim || listCommands(record).some(isEffectsFrame)",
-        replace: "!followsClaim",
+        find: "!followsBid || listCommands(record).some(isEffectsFrame)",
+        replace: "!followsBid",
       },
     ],
     tests: RULES,
   },
   {
-    name: "a salvage stops at a claim that arrived late",
+    name: "a salvage stops at a bid that arrived late",
     edits: [
       {
         file: CHECKS,
-        find: "const followsClaim = this.#leader?.position === this.#epoch;",
-        replace: "const followsClaim = false;",
+        find: "const followsBid = this.#leader?.position === this.#epoch;",
+        replace: "const followsBid = false;",
       },
     ],
     tests: RULES,
   },
   {
-    name: "a salvage believes a defeated claim",
-    edits: [{ file: CHECKS, find: " || this.#disputesClaim(record)", replace: "" }],
+    name: "a salvage believes a defeated bid",
+    edits: [{ file: CHECKS, find: " || this.#disputesBid(record)", replace: "" }],
     tests: RULES,
   },
   {
@@ -264,7 +264,7 @@ export const SALVAGE_MUTANTS: readonly Mutant[] = [
     tests: RULES,
   },
   {
-    name: "a recovery replays past a missing claim",
+    name: "a recovery replays past a missing bid",
     breaks: ["embedded"],
     edits: [{ file: REPLAY, find: "if (missing !== undefined)", replace: "if (false)" }],
     tests: RULES,
@@ -281,7 +281,7 @@ export const SALVAGE_MUTANTS: readonly Mutant[] = [
     tests: RULES,
   },
   {
-    name: "a recovery takes a reused position for a missing claim",
+    name: "a recovery takes a reused position for a missing bid",
     edits: [{ file: REPLAY, find: " && !present.has(epoch)", replace: "" }],
     tests: RULES,
   },

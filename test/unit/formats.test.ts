@@ -109,7 +109,7 @@ const image: Image = {
   compactedOrigin: low,
   compactedChain: 7,
 };
-const claim: PeerIdentity = {
+const peerIdentity: PeerIdentity = {
   node: TWO,
   storageId: DISK_2,
   boot: 7,
@@ -348,7 +348,7 @@ const FORMATS: Readonly<Record<string, Rows>> = {
   },
   "peer-frames": {
     ...rows(encodeRequest, decodeRequest, {
-      hello: { type: "hello", version: 1, claim, toNode: 1, lane: "bulk" },
+      hello: { type: "hello", version: 1, identity: peerIdentity, toNode: 1, lane: "bulk" },
       messages: {
         type: "messages",
         parts: [Uint8Array.of(1), Uint8Array.of(2, 3)],
@@ -360,7 +360,7 @@ const FORMATS: Readonly<Record<string, Rows>> = {
       "bye to a listener": { type: "bye" },
     }),
     ...rows(encodeResponse, decodeResponse, {
-      welcome: { type: "welcome", version: 1, claim },
+      welcome: { type: "welcome", version: 1, identity: peerIdentity },
       refusal: { type: "refusal", fault: "older-boot", detail: "é" },
       heard: { type: "heard", frames: 300 },
       answer: { type: "answer", bytes: Uint8Array.of(1) },

@@ -1,6 +1,7 @@
 /**
  * Lets the callbacks of consumers run only while the leader can have no successor. A leader that is
- * cut off from the log reads no claim, so the end of its leadership would come too late.
+ * cut off from the log does not read its successor's bid, so the end of its leadership would come
+ * too late.
  */
 import { OracleError } from "../../lib/base/errors.ts";
 import { LogLimiter } from "../../lib/base/log-limiter.ts";

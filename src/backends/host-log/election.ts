@@ -1,4 +1,4 @@
-/** Derives this node's role from the log, and decides when it claims. Its clock affects only liveness. */
+/** Derives this node's role from the log, and decides when it bids. Its clock affects only liveness. */
 import type { NodeId } from "../../lib/base/ids.ts";
 import type { Leadership } from "../../log.ts";
 import type { Context } from "./context.ts";
@@ -10,14 +10,14 @@ export class HostLogElection {
   readonly #context: Context;
   /** The position of the leader's last record, and when this node read it. */
   #heard = { position: 0, at: 0 };
-  /** The silence after which this node claims. It is infinite until the node has caught up. */
+  /** The silence after which this node bids. It is infinite until the node has caught up. */
   #patienceMs = Number.POSITIVE_INFINITY;
   /** The epoch that this node has stopped leading, because it could not reach the log. */
   #resignedFrom: number | undefined;
   #isRequested = false;
   /** When this node sent the last record that it knows to have taken effect, or an earlier time. */
   #renewedAt: number;
-  /** Whether this node is about to close, and therefore neither leads nor claims. */
+  /** Whether this node is about to close, and therefore neither leads nor bids. */
   #isRetired = false;
   /** The latest epoch whose leader has retired. */
   #vacated: number | undefined;
@@ -104,15 +104,15 @@ export class HostLogElection {
     this.#isRetired = true;
   }
 
-  /** Returns a claim if this node should send one now. */
-  takeClaim(): Body | undefined {
+  /** Returns a bid if this node should send one now. */
+  takeBid(): Body | undefined {
     const { replica, options } = this.#context;
     const isForced = this.#isRequested || replica.progress.epoch === this.#resignedFrom;
     this.#isRequested = false;
     if (this.leadership.role === "leader" || this.#isRetired) return undefined;
     const takesOver = this.isVacant && Number.isFinite(this.#patienceMs);
     if (!isForced && !takesOver && this.#silenceMs < this.#patienceMs) return undefined;
-    return { type: "claim", node: options.node, isForced };
+    return { type: "bid", node: options.node, isForced };
   }
 
   get #silenceMs(): number {

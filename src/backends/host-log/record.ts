@@ -15,9 +15,9 @@ import { OracleError } from "../../lib/base/errors.ts";
 /** What the writer of a record had read when it created it. */
 export interface Seen {
   readonly position: number;
-  /** A running CRC-32 of all entries and refusals from the first claim through `position`. */
+  /** A running CRC-32 of all entries and refusals from the first bid through `position`. */
   readonly digest: number;
-  /** The position of the claim that was in force, or 0. */
+  /** The position of the bid that was in force, or 0. */
   readonly epoch: number;
 }
 
@@ -28,7 +28,7 @@ export type Body =
    * Begins an epoch if `seen.epoch` is still in force. Unless it is forced, the leader must also have
    * written nothing since `seen.position`.
    */
-  | { readonly type: "claim"; readonly node: number; readonly isForced: boolean }
+  | { readonly type: "bid"; readonly node: number; readonly isForced: boolean }
   /** A marker with messages for the leader of `seen.epoch`. Releases up to 0.6.0 stop at it. */
   | { readonly type: "messages"; readonly messages: readonly Uint8Array[] }
   /** Commands of the leader of `seen.epoch`. A heartbeat has none. */
@@ -59,7 +59,7 @@ const codec = createCodec(
     seen: record<Seen>({ position: whole(), digest: whole(), epoch: whole() }),
     body: union<Body, "type">("type", {
       marker: [1, record({})],
-      claim: [2, record({ node: whole(), isForced: boolean })],
+      bid: [2, record({ node: whole(), isForced: boolean })],
       commands: [3, record({ commands: list(bytes) })],
       messages: [4, record({ messages: list(bytes) })],
     }),
@@ -73,7 +73,7 @@ export function encodeRecord(value: LogRecord): Uint8Array {
   return entry;
 }
 
-/** An epoch that no claim has. Every release stops at a record whose writer has seen it. */
+/** An epoch that no bid has. Every release stops at a record whose writer has seen it. */
 export const STOP_EPOCH = Number.MAX_SAFE_INTEGER;
 
 /**

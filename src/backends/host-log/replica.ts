@@ -114,7 +114,7 @@ export class Replica {
       ? this.#applyRecord(decodeRecord(bytes), position)
       : this.#applyHostEntry(entry);
     if (applied.status === "diverged") return applied;
-    // Nodes can adopt a log at different positions, so the digest begins with the first claim.
+    // Nodes can adopt a log at different positions, so the digest begins with the first bid.
     const digest = this.#progress.epoch === 0 ? 0 : crc32(bytes, this.#progress.digest);
     this.#progress = { ...this.#progress, position, digest, crc: crc32(bytes) };
     this.#keepDigest(position, digest);
@@ -138,7 +138,7 @@ export class Replica {
     if (!this.#hasSeen(seen)) return { status: "diverged" };
     const { leader } = this.#progress;
     this.#progress =
-      body.type === "claim"
+      body.type === "bid"
         ? {
             ...this.#progress,
             epoch: position,
@@ -205,8 +205,8 @@ export class Replica {
  * epoch, and a repeated append has an old serial. Applying either would take numbers that no
  * caller receives.
  *
- * A claim counts only if its writer had read the leader's latest record, unless it is forced.
- * Otherwise, a follower that merely lags would depose a working leader. Of two concurrent claims,
+ * A bid counts only if its writer had read the leader's latest record, unless it is forced.
+ * Otherwise, a follower that merely lags would depose a working leader. Of two concurrent bids,
  * the first changes the epoch, so the second names an old one.
  */
 export function takesEffect(
@@ -214,6 +214,6 @@ export function takesEffect(
   { epoch, leader }: Pick<Progress, "epoch" | "leader">,
 ): boolean {
   if (body.type === "marker" || body.type === "messages" || seen.epoch !== epoch) return false;
-  if (body.type === "claim") return body.isForced || (leader?.position ?? 0) <= seen.position;
+  if (body.type === "bid") return body.isForced || (leader?.position ?? 0) <= seen.position;
   return leader !== undefined && serial > leader.serial;
 }

@@ -1,6 +1,6 @@
 /**
  * The messages of nodes that belong to no cluster yet, and the reply of a node that does (rule I7).
- * The sender of a message is identified by its session.
+ * The sender of a message is identified by the transport.
  */
 
 import {

@@ -20,12 +20,12 @@ export function createReceiver(
       : undefined,
     onMessage: (from, message) => {
       // This precedes counting the vote: a leader must know which channels its voters can apply.
-      lifecycle.channels.noteClaim(from);
+      lifecycle.channels.noteIdentity(from);
       const { node, storageId, boot } = from;
       lifecycle.runtime?.put({ type: "message", from: node, storageId, boot, message });
     },
     onHostMessage: (from, bytes) => {
-      lifecycle.channels.noteClaim(from);
+      lifecycle.channels.noteIdentity(from);
       options.host?.onMessage(from.node, bytes);
     },
     onForming: (from, message) => onForming(lifecycle, options, from, message),

@@ -25,7 +25,7 @@ export interface LaneContext extends DialContext {
 }
 
 export interface LaneOwner {
-  onLaneOpen(lane: DialledLane, stream: DialledStream, claim: PeerIdentity): void;
+  onLaneOpen(lane: DialledLane, stream: DialledStream, identity: PeerIdentity): void;
   /**
    * Called once for each stream, including a replaced one, as soon as the reason for its end is
    * known.
@@ -140,8 +140,8 @@ export class DialledLane implements DialOwner {
   }
 
   /** The process at the other end, while the lane is open. */
-  get claim(): PeerIdentity | undefined {
-    return this.#isOpen ? this.#stream?.claim : undefined;
+  get identity(): PeerIdentity | undefined {
+    return this.#isOpen ? this.#stream?.identity : undefined;
   }
 
   /**
@@ -265,13 +265,13 @@ export class DialledLane implements DialOwner {
     this.dialSoon();
   }
 
-  onOpen(stream: DialledStream, claim: PeerIdentity): void {
+  onOpen(stream: DialledStream, identity: PeerIdentity): void {
     if (stream !== this.#stream) return stream.sayBye();
     this.#overdue.cancel();
     this.#lateAnswerMs = 0;
     this.#failures = 0;
     this.#isOpen = true;
-    this.#owner.onLaneOpen(this, stream, claim);
+    this.#owner.onLaneOpen(this, stream, identity);
   }
 
   onAcknowledged(): void {
@@ -286,7 +286,7 @@ export class DialledLane implements DialOwner {
   onClosing(stream: DialledStream, end: DialledEnd): void {
     const current = stream === this.#stream;
     if (current) {
-      if (end.claim === undefined) this.#failures += 1;
+      if (end.identity === undefined) this.#failures += 1;
       this.#forgetStream();
       this.#dialAgain();
     }

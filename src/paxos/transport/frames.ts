@@ -46,7 +46,7 @@ export const PART_OVERHEAD = 10;
 export interface HelloFrame {
   readonly type: "hello";
   readonly version: number;
-  readonly claim: PeerIdentity;
+  readonly identity: PeerIdentity;
   readonly toNode: number;
   readonly lane: Lane;
 }
@@ -71,7 +71,7 @@ export type RequestFrame =
 export interface WelcomeFrame {
   readonly type: "welcome";
   readonly version: number;
-  readonly claim: PeerIdentity;
+  readonly identity: PeerIdentity;
 }
 
 export type RefusalFault = Exclude<PeerFault, "unreachable">;
@@ -172,8 +172,8 @@ export function decodeResponse(bytes: Uint8Array): ResponseFrame | undefined {
   const raw = tryDecode(ConnectResponse, bytes);
   if (raw === undefined || countFields(raw) !== 1) return undefined;
   if (raw.welcome !== undefined) {
-    const claim = decodeIdentity(raw.welcome.claim);
-    return claim && { type: "welcome", version: raw.welcome.version, claim };
+    const identity = decodeIdentity(raw.welcome.claim);
+    return identity && { type: "welcome", version: raw.welcome.version, identity };
   }
   if (raw.refusal !== undefined) {
     const { fault, detail } = raw.refusal;
@@ -267,8 +267,8 @@ function varintLength(value: number): number {
 function toWireRequest(frame: RequestFrame): ConnectRequest {
   switch (frame.type) {
     case "hello": {
-      const { version, claim, toNode, lane } = frame;
-      return { hello: { version, claim: encodeIdentity(claim), toNode, lane: LANES[lane] } };
+      const { version, identity, toNode, lane } = frame;
+      return { hello: { version, claim: encodeIdentity(identity), toNode, lane: LANES[lane] } };
     }
     case "messages": {
       const { parts, unfinished, checksums = [] } = frame;
@@ -286,7 +286,7 @@ function toWireRequest(frame: RequestFrame): ConnectRequest {
 function toWireResponse(frame: ResponseFrame): ConnectResponse {
   switch (frame.type) {
     case "welcome":
-      return { welcome: { version: frame.version, claim: encodeIdentity(frame.claim) } };
+      return { welcome: { version: frame.version, claim: encodeIdentity(frame.identity) } };
     case "refusal": {
       const { fault, detail, successor } = frame;
       return {
@@ -312,9 +312,9 @@ function decodeHello({
   toNode,
   lane: rawLane,
 }: Hello): HelloFrame | undefined {
-  const claim = decodeIdentity(raw);
+  const identity = decodeIdentity(raw);
   const lane = lookUpName(LANES, rawLane);
-  return claim && lane && { type: "hello", version, claim, toNode, lane };
+  return identity && lane && { type: "hello", version, identity, toNode, lane };
 }
 
 const ID = /^[0-9a-f]{32}$/;

@@ -5,7 +5,7 @@
 
 import type { NodeId } from "../../lib/base/ids.ts";
 import type { PeerTimers } from "../../lib/platform/timers.ts";
-import type { ProcessIdentity } from "./peer-sessions.ts";
+import type { ProcessIdentity } from "./known-processes.ts";
 
 /**
  * How a control stream ended:
@@ -28,10 +28,8 @@ export interface LostConnectionsContext {
   readonly lost: (node: NodeId, boot: number) => void;
 }
 
-/**
- * The control streams to and from one process. The session lasts as long as one of them is open.
- */
-interface ControlSession {
+/** The control streams to and from one process, which is connected while one of them is open. */
+interface ControlStreams {
   readonly node: NodeId;
   readonly boot: number;
   readonly streams: Set<object>;
@@ -43,82 +41,82 @@ interface ControlSession {
 
 export class LostConnections {
   readonly #context: LostConnectionsContext;
-  /** Keyed by disk, as in `PeerSessions`, because a process replaces another only on the same disk. */
-  readonly #byDisk = new Map<string, ControlSession>();
+  /** Keyed by disk, because a process replaces another only on the same disk. */
+  readonly #byDisk = new Map<string, ControlStreams>();
 
   constructor(context: LostConnectionsContext) {
     this.#context = context;
   }
 
   /** Records that this process was admitted on any lane. */
-  seen(claim: ProcessIdentity): void {
-    const known = this.#byDisk.get(diskOf(claim));
+  seen(identity: ProcessIdentity): void {
+    const known = this.#byDisk.get(diskOf(identity));
     if (known === undefined) return;
-    if (known.boot === claim.boot) this.#stopProbe(known);
+    if (known.boot === identity.boot) this.#stopProbe(known);
     else this.#reportLost(known); // a later process uses its disk, so it has exited
   }
 
   /** Records that a control stream was opened in either direction. Call it after `seen`. */
-  opened(stream: object, claim: ProcessIdentity): void {
-    const session = this.#byDisk.get(diskOf(claim)) ?? {
-      node: claim.node,
-      boot: claim.boot,
+  opened(stream: object, identity: ProcessIdentity): void {
+    const control = this.#byDisk.get(diskOf(identity)) ?? {
+      node: identity.node,
+      boot: identity.boot,
       streams: new Set(),
       hasBroken: false,
       cancelProbe: undefined,
     };
-    this.#byDisk.set(diskOf(claim), session);
-    session.streams.add(stream);
-    session.hasBroken = false;
+    this.#byDisk.set(diskOf(identity), control);
+    control.streams.add(stream);
+    control.hasBroken = false;
   }
 
   /** Call this as soon as it is known how a control stream ends. */
-  closed(stream: object, claim: ProcessIdentity, ending: Ending): void {
-    const session = this.#byDisk.get(diskOf(claim));
-    if (session === undefined || !session.streams.delete(stream)) return;
-    if (ending === "broken") session.hasBroken = true;
-    if (session.streams.size > 0) return;
-    if (ending === "bye" || ending === "given-up" || !session.hasBroken) {
-      this.#byDisk.delete(diskOf(claim));
+  closed(stream: object, identity: ProcessIdentity, ending: Ending): void {
+    const control = this.#byDisk.get(diskOf(identity));
+    if (control === undefined || !control.streams.delete(stream)) return;
+    if (ending === "broken") control.hasBroken = true;
+    if (control.streams.size > 0) return;
+    if (ending === "bye" || ending === "given-up" || !control.hasBroken) {
+      this.#byDisk.delete(diskOf(identity));
       return;
     }
-    session.cancelProbe = this.#context.timers.after(this.#context.probeMs, () =>
-      this.#reportLost(session),
+    control.cancelProbe = this.#context.timers.after(this.#context.probeMs, () =>
+      this.#reportLost(control),
     );
-    this.#context.reconnect(claim.node);
+    this.#context.reconnect(identity.node);
   }
 
   /** Records that no process listens at the node's address, which confirms a suspected death. */
   refused(node: NodeId): void {
-    for (const session of [...this.#byDisk.values()]) {
-      if (session.node === node && session.cancelProbe !== undefined) this.#reportLost(session);
+    for (const control of [...this.#byDisk.values()]) {
+      if (control.node === node && control.cancelProbe !== undefined) this.#reportLost(control);
     }
   }
 
   /** Forgets the node's known processes, so that none of them is reported as lost. */
   forget(node: NodeId): void {
-    for (const session of [...this.#byDisk.values()]) {
-      if (session.node === node) this.#drop(session);
+    for (const control of [...this.#byDisk.values()]) {
+      if (control.node === node) this.#drop(control);
     }
   }
 
   close(): void {
-    for (const session of [...this.#byDisk.values()]) this.#drop(session);
+    for (const control of [...this.#byDisk.values()]) this.#drop(control);
   }
 
-  #reportLost(session: ControlSession): void {
-    this.#drop(session);
-    this.#context.lost(session.node, session.boot);
+  #reportLost(control: ControlStreams): void {
+    this.#drop(control);
+    this.#context.lost(control.node, control.boot);
   }
 
-  #drop(session: ControlSession): void {
-    this.#stopProbe(session);
-    for (const [disk, each] of this.#byDisk) if (each === session) this.#byDisk.delete(disk);
+  #drop(control: ControlStreams): void {
+    this.#stopProbe(control);
+    for (const [disk, each] of this.#byDisk) if (each === control) this.#byDisk.delete(disk);
   }
 
-  #stopProbe(session: ControlSession): void {
-    session.cancelProbe?.();
-    session.cancelProbe = undefined;
+  #stopProbe(control: ControlStreams): void {
+    control.cancelProbe?.();
+    control.cancelProbe = undefined;
   }
 }
 

@@ -54,8 +54,8 @@ export function listCommands({ body }: LogRecord): readonly Uint8Array[] {
 /** Follows the leaders of the log, as a replica would. */
 class History {
   readonly #state: Progress;
-  /** The positions of the leadership claims that have taken effect since the state. */
-  readonly #claims = new Set<number>();
+  /** The positions of the bids that have taken effect since the state. */
+  readonly #bids = new Set<number>();
   #epoch: number;
   #leader: Leader | undefined;
   /**
@@ -89,7 +89,7 @@ class History {
     if (this.#namesUnknownEpoch(record)) {
       return { status: "unproven", from: Math.min(seen.epoch, position) };
     }
-    if (parseGeneration(record) > generation || this.#disputesClaim(record)) {
+    if (parseGeneration(record) > generation || this.#disputesBid(record)) {
       return { status: "unproven", from: position };
     }
     if (this.#hasEnded || !takesEffect(record, { epoch: this.#epoch, leader: this.#leader })) {
@@ -98,21 +98,21 @@ class History {
     this.#isSame ||= this.#isNextOfLeader(record);
     const isProven =
       this.#isSame && !this.#isMisplaced(record, position) && !this.#followsMissingRecord(record);
-    if (body.type === "claim") {
+    if (body.type === "bid") {
       this.#epoch = position;
-      this.#claims.add(position);
+      this.#bids.add(position);
     }
     this.#leader = { node: 0, writer, serial, position };
     return isProven ? { status: "effective" } : { status: "unproven", from: position };
   }
 
-  /** A claim is missing, so the records after its position may be those of a deposed leader. */
+  /** A bid is missing, so the records after its position may be those of a deposed leader. */
   #namesUnknownEpoch({ seen }: LogRecord): boolean {
-    return seen.epoch > this.#state.epoch && !this.#claims.has(seen.epoch);
+    return seen.epoch > this.#state.epoch && !this.#bids.has(seen.epoch);
   }
 
-  /** The writer has read the last claim and kept an older epoch, so a missing record defeated it. */
-  #disputesClaim({ seen }: LogRecord): boolean {
+  /** The writer has read the last bid and kept an older epoch, so a missing record defeated it. */
+  #disputesBid({ seen }: LogRecord): boolean {
     return seen.epoch < this.#epoch && this.#epoch <= seen.position;
   }
 
@@ -124,12 +124,12 @@ class History {
 
   /**
    * A missing record may have taken the numbers on which a later round ran, and so voided it. Only a
-   * node whose claim has arrived late skips serials, and it then takes over before it runs a round.
+   * node whose bid has arrived late skips serials, and it then takes over before it runs a round.
    */
   #followsMissingRecord(record: LogRecord): boolean {
-    if (record.body.type === "claim" || this.#isNextOfLeader(record)) return false;
-    const followsClaim = this.#leader?.position === this.#epoch;
-    return !followsClaim || listCommands(record).some(isEffectsFrame);
+    if (record.body.type === "bid" || this.#isNextOfLeader(record)) return false;
+    const followsBid = this.#leader?.position === this.#epoch;
+    return !followsBid || listCommands(record).some(isEffectsFrame);
   }
 
   #isNextOfLeader({ writer, serial }: LogRecord): boolean {

@@ -20,7 +20,7 @@ export async function replay(
   reinstall: () => Promise<void>,
 ): Promise<boolean> {
   const { isContinued, confirmedThrough } = await replayThrough(context, end);
-  const missing = await findMissingClaim(context, confirmedThrough, end);
+  const missing = await findMissingBid(context, confirmedThrough, end);
   if (missing !== undefined) {
     await reinstall();
     await replayThrough(context, missing - 1);
@@ -53,11 +53,11 @@ async function replayThrough(context: Context, through: number): Promise<Replaye
 }
 
 /**
- * If positions can have gaps, a replay passes a deleted claim, and applies the record that the deposed
- * leader had in flight. No digest covers that claim, but later records name its position as their epoch.
- * @returns the position of such a claim
+ * If positions can have gaps, a replay passes a deleted bid, and applies the record that the deposed
+ * leader had in flight. No digest covers that bid, but later records name its position as their epoch.
+ * @returns the position of such a bid
  */
-async function findMissingClaim(
+async function findMissingBid(
   context: Context,
   confirmedThrough: number,
   end: number,

@@ -26,7 +26,7 @@ export async function findQuietEnd(context: Context): Promise<number> {
   const end = await append(context, bookmark);
   for await (const entry of readRange(context, from, end)) {
     const type = readRecord(entry)?.body.type;
-    if (type !== "commands" && type !== "claim") continue;
+    if (type !== "commands" && type !== "bid") continue;
     throw new OracleError(
       "TSO_LOCKED",
       `a node is still running on this log, and has just appended position ${entry.position}. Check that this is the right log, and stop every node. Nothing was changed`,

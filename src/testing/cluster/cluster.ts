@@ -172,7 +172,7 @@ export class Cluster {
   start(index: number): void {
     const node = this.node(index);
     if (node.process !== undefined || node.isRetired) return;
-    // A new process has no session with its peers yet, so it might accept the process on a copied
+    // A new process has not heard from its peers yet, so it might accept the process on a copied
     // disk as the original. No protocol can tolerate that.
     this.endImpostor();
     const process = this.#newProcess(node, node.disk, this.#observers, "started");

@@ -8,7 +8,7 @@ import { createPrng, type Prng } from "../../lib/base/prng.ts";
 import type { StateMachine } from "../../log.ts";
 import type { PaxosMessage } from "../../paxos/core/model/messages.ts";
 import type { CoreOptions } from "../../paxos/core/model/options.ts";
-import { PeerSessions } from "../../paxos/transport/peer-sessions.ts";
+import { KnownProcesses } from "../../paxos/transport/known-processes.ts";
 import type { TurnInput } from "../../paxos/turn/actions.ts";
 import { Turn } from "../../paxos/turn/turn.ts";
 import type { SimulatedDisk } from "./disk.ts";
@@ -64,7 +64,7 @@ export class SimulatedProcess implements ObservedProcess {
   readonly impostor: boolean;
   /** For each peer, the process that sent the most recent message. */
   readonly heard = new Map<NodeId, ProcessName>();
-  readonly #sessions = new PeerSessions();
+  readonly #knownProcesses = new KnownProcesses();
   readonly #tracer: InputTracer | undefined;
   #backlog: TurnInput[] = [];
   #missedTicks = 0;
@@ -129,7 +129,7 @@ export class SimulatedProcess implements ObservedProcess {
 
   /** @returns false if the message is refused because of the process that sent it (rule I2) */
   receive(from: SimulatedProcess, message: PaxosMessage): boolean {
-    if (this.#sessions.admit(from) !== "accepted") return false;
+    if (this.#knownProcesses.admit(from) !== "accepted") return false;
     this.#hear(from);
     this.put({
       type: "message",
@@ -164,7 +164,7 @@ export class SimulatedProcess implements ObservedProcess {
 
   /** Whether it accepts messages from `other` as messages of that node. */
   accepts(other: SimulatedProcess): boolean {
-    return this.#sessions.accepted(other)?.nonce === other.nonce;
+    return this.#knownProcesses.accepted(other)?.nonce === other.nonce;
   }
 }
 

@@ -119,9 +119,9 @@ export async function listenerSilence(fixture: TransportFixture): Promise<void> 
 
 /** @param when completes the failure message */
 export function assertLost(
-  { lost, claim }: TestPeer,
+  { lost, identity }: TestPeer,
   expected: readonly { readonly node: number; readonly boot: number }[],
   when: string,
 ): void {
-  assertEqual(lost, expected, `processes that node ${claim.node} reports as lost ${when}`);
+  assertEqual(lost, expected, `processes that node ${identity.node} reports as lost ${when}`);
 }

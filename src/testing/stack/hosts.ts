@@ -204,7 +204,7 @@ export class Hosts {
 // three of the newest formats. A node learns its peers' formats from their messages, and evaluates
 // them with the production code.
 
-type Claim = Pick<PeerIdentity, "node" | "storageId" | "boot" | "channels" | "formats">;
+type Identity = Pick<PeerIdentity, "node" | "storageId" | "boot" | "channels" | "formats">;
 
 export class Releases {
   readonly #oldBoots: readonly number[];
@@ -227,12 +227,12 @@ export class Releases {
 
   /** As `ReplicatedLog.membersWithoutFormat`, for the log of `process`. */
   membersWithoutFormat(process: SimulatedProcess, format: number): readonly NodeId[] {
-    const members = new MemberChannels(this.#claimOf(process), silentLogger);
-    for (const other of process.heard.values()) members.noteClaim(this.#claimOf(other));
+    const members = new MemberChannels(this.#identityOf(process), silentLogger);
+    for (const other of process.heard.values()) members.noteIdentity(this.#identityOf(other));
     return members.membersWithoutFormat(format, process.turn.replica.state.configuration.members);
   }
 
-  #claimOf(process: ProcessName): Claim {
+  #identityOf(process: ProcessName): Identity {
     const { node, storageId, boot } = process;
     const formats = this.isOld(process) ? undefined : this.formatsOf(process);
     return { node, storageId, boot, channels: [], formats };

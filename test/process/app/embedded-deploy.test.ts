@@ -94,7 +94,7 @@ function callUnderLeader(pods: EmbeddedPods, build: Build): Promise<Pod> {
   return until(`a pod of ${build ?? "the present build"} keeps the leadership`, async () => {
     const [before] = await pods.findRoles();
     const hasBuild = (pod: Pod) => pod.options.release === build;
-    if (!hasBuild(before)) pods.running.find(hasBuild)?.claim();
+    if (!hasBuild(before)) pods.running.find(hasBuild)?.bid();
     await pods.waitForAnswers();
     const [after] = await pods.findRoles();
     return after === before && hasBuild(after) ? after : undefined;

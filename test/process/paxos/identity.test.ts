@@ -10,7 +10,7 @@ import type { PeerTransport } from "../../../src/paxos/transport/transport.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { readPem } from "../../support/tls-fixtures.ts";
 import { until } from "../../support/until.ts";
-import { claimOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
+import { identityOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
 
 const tls: PeerTls = {
   cert: readPem("nodes/node.pem"),
@@ -31,7 +31,7 @@ interface Node {
 async function opened(id: number, options: Partial<GrpcPeerOptions> = {}): Promise<Node> {
   const received = new ReceivedLog();
   const open = grpcTransport({ listen: "127.0.0.1:0", ...options });
-  const transport = await open(claimOf(id), received);
+  const transport = await open(identityOf(id), received);
   cleanups.push(() => transport.close());
   return { transport, received };
 }
@@ -49,7 +49,7 @@ async function connected(options?: Partial<GrpcPeerOptions>): Promise<readonly [
 
 const isWhole = ({ transport }: Node): boolean => transport.links()[0]?.open.length === 3;
 
-const otherDisk = { ...claimOf(1), storageId: "e".repeat(32) };
+const otherDisk = { ...identityOf(1), storageId: "e".repeat(32) };
 
 test.each<readonly [string, Partial<GrpcPeerOptions>]>([
   ["without TLS", {}],
@@ -60,10 +60,10 @@ test.each<readonly [string, Partial<GrpcPeerOptions>]>([
   const attempts = two.transport.links()[0]?.attempts;
   const another = { type: "another", who: expect.stringContaining("node 1") };
   for (const [asked, answer] of [
-    [claimOf(1), { type: "same" }],
-    [claimOf(1), { type: "same" }],
+    [identityOf(1), { type: "same" }],
+    [identityOf(1), { type: "same" }],
     [otherDisk, another],
-    [claimOf(2), another],
+    [identityOf(2), another],
   ] as const) {
     expect(await whoListens(address, asked, options.tls)).toEqual(answer);
   }
@@ -74,7 +74,7 @@ test.each<readonly [string, Partial<GrpcPeerOptions>]>([
 
 test("a node that requires a certificate reveals nothing to a caller without one", async () => {
   const { transport } = await opened(1, { tls });
-  expect(await whoListens(transport.address, claimOf(1))).toEqual({
+  expect(await whoListens(transport.address, identityOf(1))).toEqual({
     type: "unknown",
     reason: expect.stringContaining("it does not speak TLS"),
   });
@@ -82,7 +82,7 @@ test("a node that requires a certificate reveals nothing to a caller without one
 
 test("reports that nothing listens", async () => {
   const [port] = await reservePorts(1);
-  expect(await whoListens(`127.0.0.1:${port}`, claimOf(1))).toEqual({ type: "nobody" });
+  expect(await whoListens(`127.0.0.1:${port}`, identityOf(1))).toEqual({ type: "nobody" });
 });
 
 test("reports that another program listens", async () => {
@@ -90,5 +90,5 @@ test("reports that another program listens", async () => {
   cleanups.push(() => server.close());
   await once(server.listen(0, "127.0.0.1"), "listening");
   const { port } = server.address() as AddressInfo;
-  expect(await whoListens(`127.0.0.1:${port}`, claimOf(1))).toMatchObject({ type: "unknown" });
+  expect(await whoListens(`127.0.0.1:${port}`, identityOf(1))).toMatchObject({ type: "unknown" });
 });

@@ -25,7 +25,7 @@ import { type Holder, tlsOf } from "../../support/member-certificates.ts";
 import { TallyMachine } from "../../support/paxos/tally-machine.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { until } from "../../support/until.ts";
-import { claimOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
+import { identityOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
 
 const USERS = parseAccess(
   JSON.stringify({
@@ -229,12 +229,12 @@ describe("with access rules", () => {
   test.each<[string, (clusterId: string) => Partial<PeerIdentity>]>([
     ["as a member that the node does not know yet", (clusterId) => ({ clusterId })],
     ["as a node of a recovered cluster", (clusterId) => ({ predecessors: [clusterId] })],
-  ])("a certificate for another host cannot connect %s", async (_, claim) => {
+  ])("a certificate for another host cannot connect %s", async (_, identity) => {
     const leader = await startLeader();
     const address = await reserveAddress("localhost");
     const listen = address.replace("localhost", "127.0.0.1");
     const transport = await grpcTransport({ listen, tls: tlsOf("newcomer") })(
-      { ...claimOf(9), address, ...claim(leader.node.status().clusterId ?? "") },
+      { ...identityOf(9), address, ...identity(leader.node.status().clusterId ?? "") },
       new ReceivedLog(),
     );
     opened.push(transport);

@@ -7,7 +7,7 @@ import type { NodeId } from "../../../src/lib/base/ids.ts";
 import { grpcTransport } from "../../../src/paxos/transport/grpc.ts";
 import { reservePort } from "../../support/processes/ports.ts";
 import { readPem } from "../../support/tls-fixtures.ts";
-import { claimOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
+import { identityOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
 
 const createTls = (name: string) => ({
   cert: readPem(`nodes/${name}.pem`),
@@ -33,7 +33,7 @@ test.each([
   const port = await reservePort();
   const received = new ReceivedLog();
   const open = grpcTransport({ listen: "127.0.0.1:0", reconnectMaxMs: 50, tls: createTls("node") });
-  const transport = await open(claimOf(1), received);
+  const transport = await open(identityOf(1), received);
   onTestFinished(() => transport.close());
   const listReports = () => received.problems.map(({ detail }) => detail);
   transport.setPeers(new Map([[2 as NodeId, `127.0.0.1:${port}`]]));

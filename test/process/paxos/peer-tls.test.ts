@@ -13,7 +13,7 @@ import type { PeerIdentity, PeerTransport } from "../../../src/paxos/transport/t
 import { reservePort } from "../../support/processes/ports.ts";
 import { readPem } from "../../support/tls-fixtures.ts";
 import { until } from "../../support/until.ts";
-import { claimOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
+import { identityOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
 
 const tlsOf = (name: string): PeerTls => ({
   cert: readPem(`nodes/${name}.pem`),
@@ -36,11 +36,11 @@ afterEach(async () => {
 async function opened(
   id: number,
   options: Partial<GrpcPeerOptions>,
-  claim: Partial<PeerIdentity> = {},
+  identity: Partial<PeerIdentity> = {},
 ): Promise<Node> {
   const open = grpcTransport({ listen: "127.0.0.1:0", reconnectMaxMs: 50, ...options });
   const received = new ReceivedLog();
-  const transport = await open({ ...claimOf(id), ...claim }, received);
+  const transport = await open({ ...identityOf(id), ...identity }, received);
   const node = { id: id as NodeId, transport, received, options: open };
   nodes.push(node);
   return node;

@@ -34,9 +34,9 @@ import { readPem } from "../../support/tls-fixtures.ts";
 import { FaultProxy } from "../../support/wire/fault-proxy.ts";
 import {
   bulk,
-  claimOf,
   heartbeat,
   helloOf,
+  identityOf,
   listenRaw,
   RawPeer,
   ReceivedLog,
@@ -83,7 +83,7 @@ interface Node {
 async function opened(node: number, options: Partial<GrpcPeerOptions> = {}): Promise<Node> {
   const received = new ReceivedLog();
   const transport = await grpcTransport({ listen: "127.0.0.1:0", ...options })(
-    claimOf(node),
+    identityOf(node),
     received,
   );
   cleanups.push(() => transport.close());
@@ -149,8 +149,8 @@ function sockets(): number {
 
 /** A hello that is valid except for `changes`. */
 function rawHello(changes: Partial<Claim>): Buffer {
-  const { node, storageId, clusterId = "", channels } = claimOf(2);
-  const claim = {
+  const { node, storageId, clusterId = "", channels } = identityOf(2);
+  const identity = {
     node,
     storageId,
     boot: 1n,
@@ -166,7 +166,12 @@ function rawHello(changes: Partial<Claim>): Buffer {
   };
   return Buffer.from(
     ConnectRequest.encode({
-      hello: { version: PEER_PROTOCOL_VERSION, claim, toNode: 1, lane: Lane.LANE_CONTROL },
+      hello: {
+        version: PEER_PROTOCOL_VERSION,
+        claim: identity,
+        toNode: 1,
+        lane: Lane.LANE_CONTROL,
+      },
     }).finish(),
   );
 }
@@ -291,7 +296,11 @@ describe("a slow connection", () => {
       call.once("data", () => {
         call.pause(); // it reads nothing after the hello
         call.write(
-          encodeResponse({ type: "welcome", version: PEER_PROTOCOL_VERSION, claim: claimOf(2) }),
+          encodeResponse({
+            type: "welcome",
+            version: PEER_PROTOCOL_VERSION,
+            identity: identityOf(2),
+          }),
         );
       });
     });
@@ -370,7 +379,7 @@ describe("a peer that dials", () => {
       ]),
     ],
     ["not protobuf", Buffer.from([0xff, 0xff, 0xff])],
-    ["a hello without a claim", Buffer.from([0x0a, 0])],
+    ["a hello without an identity", Buffer.from([0x0a, 0])],
     ["a hello with a boot count that is too large", rawHello({ boot: 2n ** 60n })],
     ["a hello with an invalid disk id", rawHello({ storageId: "disk 2" })],
     ["a hello of node 0", rawHello({ node: 0 })],
@@ -421,7 +430,7 @@ describe("a peer that dials", () => {
   test("must have another id than this node", async () => {
     const { transport } = await opened(1);
     const peer = raw(transport.address);
-    peer.send({ ...helloOf(1, 1), claim: { ...claimOf(1), storageId: "e".repeat(32) } });
+    peer.send({ ...helloOf(1, 1), identity: { ...identityOf(1), storageId: "e".repeat(32) } });
     await peer.ended;
     expect(peer.responses).toEqual([
       {
@@ -511,7 +520,7 @@ describe("a peer that dials", () => {
           encodeResponse({
             type: "welcome",
             version: PEER_PROTOCOL_VERSION,
-            claim: { ...claimOf(2), nonce: 99 },
+            identity: { ...identityOf(2), nonce: 99 },
           }),
         ),
       );
@@ -647,17 +656,17 @@ describe("bytes that are not gRPC", () => {
 
   test.each([
     [
-      { claim: claimOf(3), version: PEER_PROTOCOL_VERSION },
+      { identity: identityOf(3), version: PEER_PROTOCOL_VERSION },
       "wrong-node",
       "dialled node 2, but reached node 3",
     ],
     [
-      { claim: claimOf(2), version: 7 },
+      { identity: identityOf(2), version: 7 },
       "wrong-version",
       "node 2 (disk d2000000, process 1) uses version 7",
     ],
     [
-      { claim: { ...claimOf(2), clusterId: "e".repeat(32) }, version: PEER_PROTOCOL_VERSION },
+      { identity: { ...identityOf(2), clusterId: "e".repeat(32) }, version: PEER_PROTOCOL_VERSION },
       "wrong-cluster",
       "belongs to cluster eeee",
     ],
@@ -768,7 +777,7 @@ test("the shortest pause is kept between all attempts, even if the peer accepts 
     const welcome = encodeResponse({
       type: "welcome",
       version: PEER_PROTOCOL_VERSION,
-      claim: claimOf(2),
+      identity: identityOf(2),
     });
     call.once("data", () => call.write(welcome, () => setImmediate(() => call.end())));
   });

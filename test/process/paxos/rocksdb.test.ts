@@ -113,8 +113,8 @@ describe.skipIf(await isRocksdbMissing())("rocksdb", () => {
         machine: host,
         peers: "1=one:1",
         init: true,
-        transport: async (claim, receiver) =>
-          new MemoryNetwork().open({ claim, receiver, address: "one:1" }),
+        transport: async (identity, receiver) =>
+          new MemoryNetwork().open({ claim: identity, receiver, address: "one:1" }),
         core: { snapshotEntries: 20, electionTicks: 50 },
       });
     const first = await start(machine());

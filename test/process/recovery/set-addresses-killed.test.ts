@@ -11,7 +11,7 @@ import { grpcTransport } from "../../../src/paxos/transport/grpc.ts";
 import type { PeerTransport } from "../../../src/paxos/transport/transport.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 import { isMissing } from "../../support/tools.ts";
-import { claimOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
+import { identityOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
 
 const NODE = 1 as NodeId;
 const CLUSTER = "c".repeat(32);
@@ -21,7 +21,7 @@ const processes = new Processes();
 let other: PeerTransport;
 let root: string;
 beforeAll(async () => {
-  other = await grpcTransport({ listen: "127.0.0.1:0" })(claimOf(2), new ReceivedLog());
+  other = await grpcTransport({ listen: "127.0.0.1:0" })(identityOf(2), new ReceivedLog());
   root = processes.directory();
   const storage = await openWal({ directory: join(root, "node"), node: NODE });
   const founders = [{ id: NODE, storageId: storage.storageId, address: other.address }];

@@ -13,7 +13,7 @@ export class Copy {
   readonly #cutUntil = new Map<FaultyProcess, number>();
   readonly #pauses = new Map<FaultyProcess, number>();
   /** The number of `lead()` calls that may have deposed a leader whose lease is still valid. */
-  #forcedClaims = 0;
+  #forcedBids = 0;
   readonly #awaitingWrite: ((writer: FaultyProcess) => void)[] = [];
 
   constructor(hosts: Hosts) {
@@ -42,7 +42,7 @@ export class Copy {
     if (outageMs > 0) await process.timers.wait(outageMs, signal);
     if (signal.aborted) this.aborted += 1;
     signal.throwIfAborted();
-    const mayOverlap = this.#forcedClaims > 0 || this.#pauses.get(process) !== pauses;
+    const mayOverlap = this.#forcedBids > 0 || this.#pauses.get(process) !== pauses;
     const rows = this.read(table);
     for (const { key, row } of writes) {
       if (!mayOverlap || row > (rows.get(key) ?? 0n)) rows.set(key, row);
@@ -64,9 +64,9 @@ export class Copy {
 
   /** @param ended resolves once the lease of any leader that `lead()` deposed has expired */
   onLead(ended: Promise<unknown>): void {
-    this.#forcedClaims += 1;
+    this.#forcedBids += 1;
     void ended.then(() => {
-      this.#forcedClaims -= 1;
+      this.#forcedBids -= 1;
     });
   }
 }

@@ -56,9 +56,9 @@ export class LaneNetwork {
 
   /** The transport of the node whose address is `node-ID:7000`. */
   transport(id: number): OpenTransport {
-    return async (claim, receiver, defaults) => {
+    return async (identity, receiver, defaults) => {
       const transport = new StreamTransport({
-        claim,
+        claim: identity,
         receiver,
         settings: resolvePeerTransportOptions({}, defaults),
         timers: this.#timers,

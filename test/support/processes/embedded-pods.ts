@@ -198,8 +198,8 @@ export class Pod {
     return this.#waitUntil("more answers", () => this.answers.size >= wanted);
   }
 
-  /** Claims the leadership. Another node may win instead. */
-  claim(): void {
+  /** Bids for the leadership. Another node may win instead. */
+  bid(): void {
     this.#send("lead");
   }
 

@@ -126,7 +126,7 @@ export class PeerLinks {
     const identify = (bytes: Buffer) => {
       const hello = connection.from === undefined ? opening.read(bytes) : undefined;
       if (hello !== undefined) {
-        connection.from = hello.claim.node;
+        connection.from = hello.identity.node;
         connection.lane = hello.lane;
         connection.isStalled = this.#stalledLanes.has(`${connection.from} ${hello.lane}`);
       }

@@ -34,7 +34,7 @@ import type {
 
 export const CLUSTER = "c1".padEnd(32, "0");
 
-export function claimOf(node: number, boot = 1): PeerIdentity {
+export function identityOf(node: number, boot = 1): PeerIdentity {
   return {
     node: node as NodeId,
     storageId: `d${node}`.padEnd(32, "0"),
@@ -46,7 +46,13 @@ export function claimOf(node: number, boot = 1): PeerIdentity {
 }
 
 export function helloOf(node: number, toNode: number, lane: Lane = "control"): HelloFrame {
-  return { type: "hello", version: PEER_PROTOCOL_VERSION, claim: claimOf(node), toNode, lane };
+  return {
+    type: "hello",
+    version: PEER_PROTOCOL_VERSION,
+    identity: identityOf(node),
+    toNode,
+    lane,
+  };
 }
 
 export function heartbeat(round: number): HeartbeatMessage {

@@ -1,4 +1,4 @@
-/** The identity claims that open a peer stream: valid ones arrive unchanged, others are refused. */
+/** The identities that open a peer stream: valid ones arrive unchanged, others are refused. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { joined } from "../../../src/lib/base/encoding/pieces.ts";
@@ -34,7 +34,7 @@ const u32 = fc.integer({ min: 1, max: 0xffff_ffff });
 const id = fc.stringMatching(/^[0-9a-f]{32}$/);
 /** A channel name. The limit counts UTF-16 units, and a character may take two. */
 const name = fc.string({ unit: "binary", minLength: 1, maxLength: CHANNEL_NAME_MAX / 2 });
-const claim: fc.Arbitrary<PeerIdentity> = fc.record({
+const identity: fc.Arbitrary<PeerIdentity> = fc.record({
   node: u32.map((node) => node as NodeId),
   storageId: id,
   boot: fc.maxSafeNat(),
@@ -49,14 +49,14 @@ const claim: fc.Arbitrary<PeerIdentity> = fc.record({
 const hello: fc.Arbitrary<HelloFrame> = fc.record({
   type: fc.constant("hello"),
   version: u32,
-  claim,
+  identity,
   toNode: u32,
   lane: fc.constantFrom(...LANES),
 });
 const welcome: fc.Arbitrary<WelcomeFrame> = fc.record({
   type: fc.constant("welcome"),
   version: u32,
-  claim,
+  identity,
 });
 
 property(
@@ -100,8 +100,8 @@ property(
 );
 
 property(
-  "a refusal keeps the claim of a successor",
-  fc.property(claim, (successor) => {
+  "a refusal keeps the identity of a successor",
+  fc.property(identity, (successor) => {
     const refusal = { type: "refusal", fault: "wrong-cluster", detail: "why", successor } as const;
     expect(decodeResponse(encodeResponse(refusal))).toEqual(refusal);
   }),
@@ -114,7 +114,7 @@ test("a count of frames beyond 2^53 is refused, not rounded", () => {
   expect(heard(2n ** 53n)).toBeUndefined();
 });
 
-describe("the channels of a claim", () => {
+describe("the channels of an identity", () => {
   const longest = "\u{ffff}".repeat(CHANNEL_NAME_MAX);
   const said = (channels: string[]): readonly Buffer[] => {
     const own: Claim = {
@@ -146,11 +146,11 @@ describe("the channels of a claim", () => {
     );
     expect(decodeRequest(asked)).toMatchObject({
       type: "hello",
-      claim: { channels: { length: CHANNELS_MAX } },
+      identity: { channels: { length: CHANNELS_MAX } },
     });
     expect(decodeResponse(answered)).toMatchObject({
       type: "welcome",
-      claim: { channels: { length: CHANNELS_MAX } },
+      identity: { channels: { length: CHANNELS_MAX } },
     });
     expect(asked.length).toBeLessThan(FRAME_BYTES_MAX - FRAME_BYTES);
   });
@@ -159,7 +159,7 @@ describe("the channels of a claim", () => {
     ["one too many", Array.from({ length: CHANNELS_MAX + 1 }, () => "a")],
     ["a name that is too long", ["app", `${longest}a`]],
     ["an empty name", ["app", ""]],
-  ])("make the claim malformed if there is %s", (_, channels) => {
+  ])("make the identity malformed if there is %s", (_, channels) => {
     const [asked = Buffer.alloc(0), answered = Buffer.alloc(0)] = said(channels);
     expect(decodeRequest(asked)).toBeUndefined();
     expect(decodeResponse(answered)).toBeUndefined();

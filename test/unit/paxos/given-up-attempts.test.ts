@@ -5,7 +5,7 @@ import { resolvePeerTransportOptions } from "../../../src/paxos/transport/option
 import { StreamTransport } from "../../../src/paxos/transport/stream-transport.ts";
 import type { PeerStream } from "../../../src/paxos/transport/wire.ts";
 import { IdleTimers } from "../../../src/testing/failover/idle-timers.ts";
-import { claimOf, helloOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
+import { helloOf, identityOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
 
 /** Peers can connect to this node, but it cannot connect to them. */
 class Listener {
@@ -18,7 +18,7 @@ class Listener {
     onTestFinished(() => this.timers.freeze());
     const silent: PeerStream = { write: () => {}, end: () => {}, destroy: () => {} };
     this.#transport = new StreamTransport({
-      claim: claimOf(1),
+      claim: identityOf(1),
       receiver: this.received,
       settings: resolvePeerTransportOptions({ connectTimeoutMs: 3_600_000 }),
       timers: this.timers,
@@ -51,5 +51,5 @@ test("a peer that was connected, and is gone, is reported as dead", async () => 
   node.connection(helloOf(2, 1), { type: "forming", bytes: new Uint8Array(0) });
   await node.pass(1_000);
   expect(node.received.lost).toEqual([1]);
-  expect(claimOf(2).boot).toBe(1);
+  expect(identityOf(2).boot).toBe(1);
 });

@@ -54,8 +54,8 @@ test("a restarted node that is still applying a long log lets another one lead (
   // Node 2 is not told of the leader's death and draws long delays, so node 3 would be first.
   await world.start(2, {
     random: prngFrom(() => 0.99),
-    transport: (claim, receiver) =>
-      world.network.transport("node-2:7000")(claim, {
+    transport: (identity, receiver) =>
+      world.network.transport("node-2:7000")(identity, {
         ...receiver,
         onConnectionLost: () => undefined,
       }),
@@ -70,9 +70,9 @@ test("a restarted node that is still applying a long log lets another one lead (
   await world.running(3).node.close();
   await world.start(3, {
     random: prngFrom(() => 0),
-    transport: (claim, receiver) => {
+    transport: (identity, receiver) => {
       reads = withResolvers(); // the log is open by now, and its entries are read again to be applied
-      return world.network.transport("node-3:7000")(claim, receiver);
+      return world.network.transport("node-3:7000")(identity, receiver);
     },
   });
   await world.pass(1_000);

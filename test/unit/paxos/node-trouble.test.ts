@@ -101,8 +101,12 @@ test("a node that restarts while the cluster is formed becomes a member, however
   world.crash(3);
   release();
   await world.start(3, {
-    transport: async (claim, receiver) => {
-      const transport = await world.network.open({ claim, receiver, address: "node-3:7000" });
+    transport: async (identity, receiver) => {
+      const transport = await world.network.open({
+        claim: identity,
+        receiver,
+        address: "node-3:7000",
+      });
       await world.pass(2_000);
       return transport;
     },
@@ -115,8 +119,12 @@ test("the directory is free though the transport failed to close", async () => {
   world = new NodeWorld(1);
   const { node } = await world.start(1, {
     init: true,
-    transport: async (claim, receiver) => {
-      const transport = await world.network.open({ claim, receiver, address: "node-1:7000" });
+    transport: async (identity, receiver) => {
+      const transport = await world.network.open({
+        claim: identity,
+        receiver,
+        address: "node-1:7000",
+      });
       const { close } = transport;
       return Object.assign(transport, {
         close: async () => {

@@ -79,9 +79,9 @@ test.each(["dies", "closes"])("a paused leader that %s is replaced quickly", asy
 
 test("a member without format 7 receives no pause, and defers to one that does", async () => {
   const received = new Set<string>();
-  const { node, led, silence, isReplaced } = await start(3, (claim, receiver) =>
+  const { node, led, silence, isReplaced } = await start(3, (identity, receiver) =>
     world.network.transport("node-3:7000")(
-      { ...claim, formats: [1, 2, 3, 4, 5, 6] },
+      { ...identity, formats: [1, 2, 3, 4, 5, 6] },
       {
         ...receiver,
         onMessage: (from, message) => {

@@ -19,7 +19,7 @@ async function interrupt(
   world = new NodeWorld(3, 2);
   for (const id of world.ids) {
     const open = world.network.transport(`node-${id}:7000`);
-    await world.start(id, { transport: (claim, receiver) => open(claim, receiver, options) });
+    await world.start(id, { transport: (identity, receiver) => open(identity, receiver, options) });
   }
   await world.apply("before");
   await world.pass(2_000);

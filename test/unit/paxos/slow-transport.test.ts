@@ -7,7 +7,7 @@ import { StreamTransport } from "../../../src/paxos/transport/stream-transport.t
 import type { Lane } from "../../../src/paxos/transport/transport.ts";
 import type { PeerStream, StreamHandler } from "../../../src/paxos/transport/wire.ts";
 import { IdleTimers } from "../../../src/testing/failover/idle-timers.ts";
-import { bulk, claimOf, heartbeat, ReceivedLog } from "../../support/wire/peer-raw.ts";
+import { bulk, heartbeat, identityOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
 
 type Node = 1 | 2;
 const PACKET_BYTES = 4_096;
@@ -56,7 +56,7 @@ class Link {
 
   #open(node: Node, peer: Node): StreamTransport {
     return new StreamTransport({
-      claim: claimOf(node),
+      claim: identityOf(node),
       receiver: this.received[node],
       settings: resolvePeerTransportOptions(),
       timers: this.timers,

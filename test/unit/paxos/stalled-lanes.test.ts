@@ -32,8 +32,8 @@ describe("a cluster", () => {
           ? new Promise((resolve) => void world.timers.after(flushMs, resolve))
           : undefined;
       world.setDisk(id, new FaultyDisk({ before }));
-      const transport: OpenTransport = (claim, ...rest) =>
-        network.transport(id)({ ...claim, formats }, ...rest);
+      const transport: OpenTransport = (identity, ...rest) =>
+        network.transport(id)({ ...identity, formats }, ...rest);
       await world.start(id, { transport });
     }
     await world.apply("before");

@@ -44,8 +44,8 @@ export function commands(header: Header, ...entries: readonly Uint8Array[]): Uin
   return encode(header, { type: "commands", commands: entries });
 }
 
-export function claim(header: Header): Uint8Array {
-  return encode(header, { type: "claim", node: 2, isForced: false });
+export function bid(header: Header): Uint8Array {
+  return encode(header, { type: "bid", node: 2, isForced: false });
 }
 
 export function marker(header: Header): Uint8Array {

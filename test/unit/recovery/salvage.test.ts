@@ -6,7 +6,7 @@ import { epochFromParts } from "../../../src/lib/base/epoch.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import {
-  claim,
+  bid,
   commands,
   marker,
   oracleEntry,
@@ -34,12 +34,12 @@ function takeOver(maxKeys: number): Uint8Array {
 }
 
 describe("the records that a recovery trusts", () => {
-  test("a copy, a deposed leader's record and a failed claim have no effect", async () => {
+  test("a copy, a deposed leader's record and a failed bid have no effect", async () => {
     const { keys, report } = await recoverLog({
       11: FIRST,
       12: FIRST,
-      13: claim({ by: "C1", read: 10 }),
-      14: claim({ by: "B1", read: 13 }),
+      13: bid({ by: "C1", read: 10 }),
+      14: bid({ by: "B1", read: 13 }),
       15: commands({ by: "A3", read: 13 }, round(1, "deposed")),
       16: commands({ by: "B2", read: 15, epoch: 14 }, round(1, "second")),
     });
@@ -48,7 +48,7 @@ describe("the records that a recovery trusts", () => {
     expect(report.join()).not.toContain("could not be kept");
   });
 
-  test("nothing after a missing claim is kept, although only a later record reveals it", async () => {
+  test("nothing after a missing bid is kept, although only a later record reveals it", async () => {
     const { keys } = await recoverLog({
       11: FIRST,
       13: commands({ by: "A3", read: 11 }, round(1, "deposed")),
@@ -57,12 +57,12 @@ describe("the records that a recovery trusts", () => {
     expect(keys).toEqual(["first"]);
   });
 
-  test("a missing claim is noticed behind one that it has defeated", async () => {
+  test("a missing bid is noticed behind one that it has defeated", async () => {
     const { keys } = await recoverLog({
       11: FIRST,
       13: commands({ by: "A3", read: 11 }, round(1, "deposed")),
       14: commands({ by: "A4", read: 11 }),
-      15: claim({ by: "C1", read: 14 }),
+      15: bid({ by: "C1", read: 14 }),
       16: marker({ by: "B2", read: 12, epoch: 12 }),
     });
     expect(keys).toEqual(["first"]);
@@ -83,18 +83,18 @@ describe("the records that a recovery trusts", () => {
     expect(report[1]).toContain("1 of those rounds");
   });
 
-  test("a leader whose claim arrived late may skip serials, but not up to a round", async () => {
-    const late = { 11: FIRST, 12: claim({ by: "B1", read: 11 }) };
+  test("a leader whose bid arrived late may skip serials, but not up to a round", async () => {
+    const late = { 11: FIRST, 12: bid({ by: "B1", read: 11 }) };
     const second = commands({ by: "B4", read: 13, epoch: 12 }, round(1, "second"));
     const begin = commands({ by: "B3", read: 12, epoch: 12 }, takeOver(100));
     expect((await recoverLog({ ...late, 13: begin, 14: second })).keys).toContain("second");
     expect((await recoverLog({ ...late, 14: second })).keys).toEqual(["first"]);
   });
 
-  test("rounds are reported as lost if a missing record has defeated a claim", async () => {
+  test("rounds are reported as lost if a missing record has defeated a bid", async () => {
     const { keys, report } = await recoverLog({
       11: FIRST,
-      13: claim({ by: "C1", read: 11 }),
+      13: bid({ by: "C1", read: 11 }),
       14: commands({ by: "A4", read: 13 }, round(1, "second")),
     });
     expect(keys).toEqual(["first"]);
@@ -104,7 +104,7 @@ describe("the records that a recovery trusts", () => {
   test("a lost leader does not continue under the reused epoch of another", async () => {
     const { keys } = await recoverLog({
       11: FIRST,
-      12: claim({ by: "B1", read: 11 }),
+      12: bid({ by: "B1", read: 11 }),
       13: commands({ by: "C2", read: 12, epoch: 12 }),
       14: commands({ by: "C3", read: 13, epoch: 12 }, round(1, "of the lost tail")),
     });
@@ -153,7 +153,7 @@ describe("the records that a recovery trusts", () => {
 describe("without the snapshot's own entry", () => {
   const successor = {
     10: undefined,
-    11: claim({ by: "B1", read: 10 }),
+    11: bid({ by: "B1", read: 10 }),
     12: commands({ by: "B2", read: 11, epoch: 11 }, round(0, "first")),
   };
 
@@ -181,7 +181,7 @@ describe("without the snapshot's own entry", () => {
       {
         9: undefined,
         10: undefined,
-        11: claim({ by: "B1", read: 10, epoch: 0 }),
+        11: bid({ by: "B1", read: 10, epoch: 0 }),
         12: commands({ by: "B2", read: 11, epoch: 11 }, takeOver(100), round(0, "first")),
       },
       { state: { epoch: 0, leader: undefined } },

@@ -15,10 +15,10 @@ import {
   splitBranches,
 } from "./branches.ts";
 import {
+  type ArchiveRefusal,
   decideAccess,
   type Identity,
   omitDetours,
-  type Refusal,
   rankArchives,
   toHistoryEnd,
   toIdentity,
@@ -69,7 +69,7 @@ export interface Plan {
   /** The end of each history whose numbers are all known, for the new cluster's origin. */
   readonly seen: readonly HistoryEnd[];
   /** The archives that the chosen data could not have continued. */
-  readonly conflicts: readonly { readonly archive: Archive; readonly refusal: Refusal }[];
+  readonly conflicts: readonly { readonly archive: Archive; readonly refusal: ArchiveRefusal }[];
 }
 
 export interface Refused {

@@ -3,13 +3,13 @@ import { unreachable } from "../../../lib/base/invariant.ts";
 import { counted } from "../../../lib/platform/format.ts";
 import type { FeedPosition } from "../../../machine/origins.ts";
 import type { Archive, Base } from "../files/bases.ts";
-import type { Refusal } from "../planning/histories.ts";
+import type { ArchiveRefusal } from "../planning/histories.ts";
 import { openBaseChain, readIntact } from "./chain.ts";
 import { ArchivedNumbers } from "./numbers.ts";
 import { describeCommand, type NamedCommand } from "./omissions.ts";
 
 /** Returns what is wrong with an archive, as a predicate whose subject is the archive. */
-export async function describeRefusal(archive: Archive, refusal: Refusal): Promise<string> {
+export async function describeRefusal(archive: Archive, refusal: ArchiveRefusal): Promise<string> {
   const other = `cluster ${refusal.newest.clusterId}`;
   switch (refusal.reason) {
     case "unrelated":
@@ -27,7 +27,11 @@ export async function describeRefusal(archive: Archive, refusal: Refusal): Promi
   }
 }
 
-export function adviseOnRefusal({ reason }: Refusal, root: string, clusterId: string): string {
+export function adviseOnRefusal(
+  { reason }: ArchiveRefusal,
+  root: string,
+  clusterId: string,
+): string {
   if (reason === "unrelated") {
     return "If this node has lost its data, stop it and restore the archive. Otherwise, use an empty directory";
   }

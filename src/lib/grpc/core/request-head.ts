@@ -17,7 +17,7 @@ import { Status } from "./status.ts";
  * The response to a request that reaches no method. `httpStatus` is 200 if the request is valid
  * gRPC.
  */
-export interface Refusal {
+export interface RequestRefusal {
   readonly httpStatus: number;
   readonly code: Status;
   readonly details: string;
@@ -28,7 +28,7 @@ export interface RequestHead {
   readonly fields: readonly Field[];
   readonly caller: Caller;
   readonly method: Method | undefined;
-  readonly refusal: Refusal | undefined;
+  readonly refusal: RequestRefusal | undefined;
   readonly encoding: string;
   readonly decompress: Decompress | undefined;
   /** See `needsFiller` in filler.ts. */
@@ -97,7 +97,7 @@ function refusalOf(
   get: (name: string) => string | undefined,
   path: string,
   method: Method | undefined,
-): Refusal | undefined {
+): RequestRefusal | undefined {
   const httpMethod = get(":method");
   if (httpMethod !== "POST") {
     return {

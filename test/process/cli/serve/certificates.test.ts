@@ -22,7 +22,7 @@ import { OracleServer, type TlsOptions } from "../../../../src/server/server.ts"
 import { runInProcess } from "../../../support/in-process.ts";
 import { until } from "../../../support/until.ts";
 import { bundle, issue, pair } from "../../../support/wire/certificates.ts";
-import { claimOf, ReceivedLog } from "../../../support/wire/peer-raw.ts";
+import { identityOf, ReceivedLog } from "../../../support/wire/peer-raw.ts";
 
 const root = issue("root", { isCa: true });
 const middle = issue("middle", { by: root, isCa: true });
@@ -104,15 +104,15 @@ test("peers trust an intermediate CA, refuse a renewal from another, and report 
   const tls = { ...node, ca: middle.cert };
   const open = grpcTransport({ listen: "127.0.0.1:0", tls });
   const other = grpcTransport({ listen: "127.0.0.1:0", tls });
-  const one = await open(claimOf(1), new ReceivedLog());
-  const two = await other(claimOf(2), new ReceivedLog());
+  const one = await open(identityOf(1), new ReceivedLog());
+  const two = await other(identityOf(2), new ReceivedLog());
   try {
     const foreign = pair(issue("foreign", { by: stranger }));
     expect(() => open.renewTls({ ...tls, ...foreign })).toThrow(/--peer-tls-ca/);
     open.renewTls(tls);
     const peers = new Map([
-      [claimOf(1).node, one.address],
-      [claimOf(2).node, two.address],
+      [identityOf(1).node, one.address],
+      [identityOf(2).node, two.address],
     ]);
     for (const each of [one, two]) each.setPeers(peers);
     await until(

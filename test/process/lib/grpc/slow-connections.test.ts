@@ -15,7 +15,7 @@ import { type GrpcPeerOptions, grpcTransport } from "../../../../src/paxos/trans
 import { whoListens } from "../../../../src/paxos/transport/outside.ts";
 import { readPem } from "../../../support/tls-fixtures.ts";
 import { until } from "../../../support/until.ts";
-import { claimOf, helloOf, RawPeer, ReceivedLog } from "../../../support/wire/peer-raw.ts";
+import { helloOf, identityOf, RawPeer, ReceivedLog } from "../../../support/wire/peer-raw.ts";
 
 const TIMEOUT_MS = 500;
 const TLS = {
@@ -33,7 +33,7 @@ afterEach(async () => {
 async function openNode(node: number, options: Partial<GrpcPeerOptions> = {}) {
   const received = new ReceivedLog();
   const open = grpcTransport({ listen: "127.0.0.1:0", connectTimeoutMs: TIMEOUT_MS, ...options });
-  const transport = await open(claimOf(node), received);
+  const transport = await open(identityOf(node), received);
   ends.push(() => transport.close());
   return { transport, received, port: Number(transport.address.split(":")[1]) };
 }
@@ -179,7 +179,7 @@ describe.each(["builtin", "grpc-js"] as const)("a peer on %s (F8)", (implementat
 test("a slow lookup does not make a running node look absent", async () => {
   const { port } = await openNode(2);
   slowLookups(() => delay(3_100));
-  expect(await whoListens(`localhost:${port}`, claimOf(2))).toEqual({ type: "same" });
+  expect(await whoListens(`localhost:${port}`, identityOf(2))).toEqual({ type: "same" });
 });
 
 test("a slow address is not abandoned when the next one is tried", async () => {

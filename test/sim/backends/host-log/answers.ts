@@ -214,7 +214,7 @@ class Run {
     const stall = new Stall(hosts, process, stallPlan);
     if (cause === "lead") {
       this.#track(start, this.#lead(start));
-      await hosts.pass(1); // The first barrier is sent, so the claim is the next record.
+      await hosts.pass(1); // The first barrier is sent, so the bid is the next record.
     }
     if (cause === "unread" || cause === "snapshot") {
       process.holdReads(cause === "unread" ? deadlineMs + 100 : 100);
@@ -508,7 +508,7 @@ class Run {
     if (isRecord(entry.bytes)) this.#onArrived(decodeRecord(entry.bytes));
     if (record === undefined) return;
     const writer = this.#byWriter.get(record.writer) ?? assert.fail();
-    if (record.body.type === "claim") this.#onNewLeader(writer, record.body);
+    if (record.body.type === "bid") this.#onNewLeader(writer, record.body);
     writer.renewedAt = this.#sentAt.get(entry.bytes) ?? assert.fail();
   }
 
@@ -529,14 +529,14 @@ class Run {
   }
 
   /** Checks that the former leader's lease has ended, apart from the documented exceptions. */
-  #onNewLeader(leader: Start, claim: Extract<LogRecord["body"], { type: "claim" }>): void {
+  #onNewLeader(leader: Start, bid: Extract<LogRecord["body"], { type: "bid" }>): void {
     const former = this.#leader;
     const { epoch } = this.#witness.replica;
     assert(epoch > (this.#epochs.at(-1) ?? 0n), "an epoch has not increased");
     this.#epochs.push(epoch);
     this.#leader = leader;
     if (former === undefined || former.id === leader.id || former.isRetired) return;
-    if (claim.isForced && leader.leadCalls > 0) {
+    if (bid.isForced && leader.leadCalls > 0) {
       leader.leadCalls -= 1;
       return;
     }

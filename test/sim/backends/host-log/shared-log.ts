@@ -16,7 +16,7 @@ import { Hosts, Journal } from "../../../support/host-log/hosts.ts";
 /** Only the other writer's entries change. */
 export const ERASED = ["old entries", "own entry", "newest entry", "live entries"] as const;
 /** In addition, the log or the application breaks its contract. */
-export const BROKEN = ["lost records", "lost claim", "two histories", "shared series"] as const;
+export const BROKEN = ["lost records", "lost bid", "two histories", "shared series"] as const;
 export type Damage = (typeof ERASED)[number] | (typeof BROKEN)[number];
 
 export interface Outcome {
@@ -30,7 +30,7 @@ export interface Outcome {
   readonly unbilled: readonly string[];
   /** Whether the first number after the recovery was already in use. */
   readonly isRepeated: boolean;
-  /** Whether the log lacks the last record of the snapshot's leader, and a claim comes next. */
+  /** Whether the log lacks the last record of the snapshot's leader, and a bid comes next. */
   readonly isUnanchored: boolean;
   readonly report: string;
 }
@@ -321,9 +321,9 @@ function damageLog(hosts: Hosts, damage: Damage, snapshotPosition: number): void
     const takers = withCommands.filter(({ body }) => !listCommands(body).some(isEffectsFrame));
     for (const { position } of takers.slice(1)) erase(log, position, "deletion");
   }
-  const claims = later.filter(({ body }) => body.type === "claim");
-  if (damage === "lost claim" && claims.length > 0) {
-    erase(log, pickFrom(prng, claims).position, "deletion");
+  const bids = later.filter(({ body }) => body.type === "bid");
+  if (damage === "lost bid" && bids.length > 0) {
+    erase(log, pickFrom(prng, bids).position, "deletion");
   }
   if (damage === "lost records" && withCommands.length > 0) {
     const first = pickFrom(prng, withCommands).position;
@@ -335,7 +335,7 @@ function damageLog(hosts: Hosts, damage: Damage, snapshotPosition: number): void
 function lacksAnchor(hosts: Hosts, { position, leader }: Progress): boolean {
   if (hosts.log.entries.some((entry) => entry.position === leader?.position)) return false;
   const types = listRecords(hosts, position).map(({ body }) => body.type);
-  return types.find((type) => type === "claim" || type === "commands") === "claim";
+  return types.find((type) => type === "bid" || type === "commands") === "bid";
 }
 
 function listRecords({ log }: Hosts, after: number) {

@@ -150,7 +150,7 @@ export class Probe implements StateMachine {
 
   wrapTransport(open: OpenTransport, storage: LogStorage): OpenTransport {
     const { history, world } = this.#around;
-    return async (claim, receiver, defaults) => {
+    return async (identity, receiver, defaults) => {
       const onMessage: typeof receiver.onMessage = (from, message) => {
         const sentAt = history.repliedAt.get(nameReply(from.node, storage.node, message)) ?? 0;
         const deliver = (): void => {
@@ -161,7 +161,7 @@ export class Probe implements StateMachine {
         if (delayMs > 0) world.timers.after(delayMs, deliver);
         else deliver();
       };
-      const transport = await open(claim, { ...receiver, onMessage }, defaults);
+      const transport = await open(identity, { ...receiver, onMessage }, defaults);
       return override(transport, {
         sendForming: (to, message) => {
           const { type } = storage.founding;

@@ -43,7 +43,7 @@ function connect(): StreamHandler {
 beforeEach(() => {
   received = new CountingLog();
   transport = new StreamTransport({
-    claim: helloOf(1, 1).claim,
+    claim: helloOf(1, 1).identity,
     receiver: received,
     settings: resolvePeerTransportOptions(),
     timers: new IdleTimers(),

@@ -105,7 +105,7 @@ describe("a channel that one member does not have", () => {
     await applied("app", ["one", "two"]);
   });
 
-  test("takes no proposals while that member is away either: its last claim counts", async () => {
+  test("takes no proposals while that member is away either: its last identity counts", async () => {
     await run(1, NEW);
     await run(2, NEW);
     await run(3, OLD);
@@ -249,7 +249,7 @@ describe("a state machine that is not an envelope", () => {
   });
 });
 
-test("channels that do not fit into a claim are refused at the start", async () => {
+test("channels that do not fit into an identity are refused at the start", async () => {
   const start = (channels: readonly string[]): Promise<unknown> => {
     const machine: StateMachine = Object.assign(new ListMachine(), { channels });
     return world.start(1, { machine });

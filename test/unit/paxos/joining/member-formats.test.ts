@@ -25,7 +25,7 @@ async function startOld(id: number, options: Partial<PaxosNodeOptions> = {}): Pr
 
 function transportOfOld(id: number, formats?: readonly number[]): OpenTransport {
   const open = world.network.transport(`node-${id}:7000`);
-  return (claim, receiver) => open({ ...claim, formats }, receiver);
+  return (identity, receiver) => open({ ...identity, formats }, receiver);
 }
 
 /** Who does not read format 2, according to the leader. */

@@ -18,14 +18,18 @@ test("M10: a restored node stops nobody at the address of a peer that is not a m
   const pass = () => new Promise((resolve) => void timers.after(5_000, () => resolve(undefined)));
   const successors: PeerIdentity[] = [];
   const onSuperseded = (successor: PeerIdentity) => void successors.push(successor);
-  const a = network.open({ claim: claimOf(A), receiver: receiver({ onSuperseded }), address: "a" });
-  const predecessors = [concealClusterId(claimOf(A).clusterId ?? "")];
+  const a = network.open({
+    claim: identityOf(A),
+    receiver: receiver({ onSuperseded }),
+    address: "a",
+  });
+  const predecessors = [concealClusterId(identityOf(A).clusterId ?? "")];
   const restored = network.open({
-    claim: { ...claimOf(B), clusterId: "e".repeat(32), predecessors },
+    claim: { ...identityOf(B), clusterId: "e".repeat(32), predecessors },
     receiver: receiver({}),
     address: "reused",
   });
-  const claim = { ...claimOf(B), address: "reused" };
+  const claim = { ...identityOf(B), address: "reused" };
   const removed = network.open({ claim, receiver: receiver({}), address: "b" });
   for (const each of [a, removed]) each.setPeers(new Map([[A, "a"]]));
   await pass();
@@ -50,12 +54,12 @@ test("a moved member receives entries again, although its lane was blocked", asy
     }
   };
   const a = network.open({
-    claim: claimOf(A),
+    claim: identityOf(A),
     receiver: receiver({ onSendBlocked: (_, blocked) => void told.push(blocked) }),
     address: "a",
     ...limits,
   });
-  const old = network.open({ claim: claimOf(B), receiver: receiver({}), address: "b" });
+  const old = network.open({ claim: identityOf(B), receiver: receiver({}), address: "b" });
   a.setPeers(new Map([[B, "b"]]));
   old.setPeers(new Map([[A, "a"]]));
   await until(() => a.links()[0]?.open.length === 3);
@@ -69,7 +73,7 @@ test("a moved member receives entries again, although its lane was blocked", asy
   await until(() => told.at(-1) === false);
   expect(told).toEqual([true, false]);
   const moved = network.open({
-    claim: { ...claimOf(B), boot: 2, nonce: 3 },
+    claim: { ...identityOf(B), boot: 2, nonce: 3 },
     receiver: receiver({ onMessage: (_, message) => void received.push(message) }),
     address: "b2",
   });
@@ -80,7 +84,7 @@ test("a moved member receives entries again, although its lane was blocked", asy
   await Promise.all([a.close(), old.close(), moved.close()]);
 });
 
-function claimOf(node: NodeId): PeerIdentity {
+function identityOf(node: NodeId): PeerIdentity {
   return {
     node,
     storageId: String(node).repeat(32),

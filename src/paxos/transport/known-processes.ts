@@ -25,28 +25,28 @@ export interface ProcessIdentity {
  *   rolled back.
  * - `duplicate-process`: two processes run on copies of one disk. Each may have votes that the
  *   other lacks, so both are refused until one of them is restarted.
- * - `too-many-disks`: more than `SESSIONS_MAX` disks have been seen.
+ * - `too-many-disks`: more than `KNOWN_DISKS_MAX` disks have been seen.
  */
 export type Admission = "accepted" | "older-boot" | "duplicate-process" | "too-many-disks";
 
 /** The maximum number of disks that a process tracks, which is far more than a cluster has. */
-export const SESSIONS_MAX = 1_024;
+export const KNOWN_DISKS_MAX = 1_024;
 
-interface PeerSession {
+interface KnownProcess {
   readonly boot: number;
   readonly nonce: number;
-  /** Whether two processes claim this boot count. */
+  /** Whether two processes have presented this boot count. */
   disputed: boolean;
 }
 
 /**
- * Tracks the newest known process on each disk. Sessions are keyed by disk rather than by node,
+ * Tracks the newest known process on each disk. Processes are keyed by disk rather than by node,
  * because the boot counts of different disks cannot be compared. Otherwise, a member that was once
  * started on the wrong directory could be refused permanently on its own directory. Nothing is
  * stored, because peers present their boot counts again after a restart.
  */
-export class PeerSessions {
-  readonly #byDisk = new Map<string, PeerSession>();
+export class KnownProcesses {
+  readonly #byDisk = new Map<string, KnownProcess>();
   /** Incremented whenever a previously accepted process may have to be refused. */
   changes = 0;
 
@@ -54,7 +54,7 @@ export class PeerSessions {
   admit({ node, storageId, boot, nonce }: ProcessIdentity): Admission {
     const disk = diskOf(node, storageId);
     const known = this.#byDisk.get(disk);
-    if (known === undefined && this.#byDisk.size >= SESSIONS_MAX) return "too-many-disks";
+    if (known === undefined && this.#byDisk.size >= KNOWN_DISKS_MAX) return "too-many-disks";
     if (known === undefined || boot > known.boot) {
       this.#byDisk.set(disk, { boot, nonce, disputed: false });
       this.changes += 1;

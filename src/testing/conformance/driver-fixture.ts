@@ -11,6 +11,7 @@ import type { OracleCommand, OracleOutcome } from "../../oracle/rules/command.ts
 import { DEFAULT_LIMITS } from "../../oracle/rules/limits.ts";
 import type { Lease } from "../../oracle/rules/state.ts";
 import { assertEqual } from "./assertions.ts";
+import { Waits } from "./waits.ts";
 
 /**
  * A driver created for one test, on a new, empty store. It must already be the leader, or become
@@ -44,11 +45,13 @@ export const HOLDER = Uint8Array.of(1, 2, 3);
 export class DriverFixture {
   driver: ConsensusDriver;
   readonly #underTest: DriverUnderTest;
+  readonly #waits: Waits;
   #events: AsyncIterator<ServedLeadership> | undefined;
 
-  constructor(underTest: DriverUnderTest) {
-    this.#underTest = underTest;
-    this.driver = underTest.driver;
+  constructor(underTest: DriverUnderTest, waits = new Waits()) {
+    this.#waits = waits;
+    this.#underTest = waits.watch("hooks", underTest);
+    this.driver = waits.watch("driver", underTest.driver);
   }
 
   /** Returns the single subscription to the driver's leadership, starting it on first use. */
@@ -60,7 +63,7 @@ export class DriverFixture {
   /** Waits until the driver reports that it leads. @returns its epoch */
   async leaderEpoch(): Promise<Epoch> {
     for (;;) {
-      const { done, value } = await this.events().next();
+      const { done, value } = await this.#waits.track("the driver leads", this.events().next());
       assert.ok(done !== true, "leadership() must not end while the driver is open, but it did");
       if (value?.role === "leader") return value.epoch;
     }
@@ -115,7 +118,7 @@ export class DriverFixture {
   async reopen(): Promise<void> {
     const reopen = requireMethod(this.#underTest.reopen, "reopen");
     await this.unsubscribe();
-    this.driver = await reopen();
+    this.driver = this.#waits.watch("driver", await reopen());
   }
 
   async depose(): Promise<void> {

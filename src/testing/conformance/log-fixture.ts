@@ -17,6 +17,7 @@ import {
 } from "./log-hooks.ts";
 import { RecordingMachine, resultOf } from "./log-machine.ts";
 import { assertOutcomes, type Proposal } from "./log-outcomes.ts";
+import type { Waits } from "./waits.ts";
 
 export type LogTest = readonly [
   name: string,
@@ -56,6 +57,7 @@ export class LogFixture {
   readonly #nodes: RunningNode[];
   readonly #proposals: Proposal[] = [];
   readonly #faults: string[];
+  readonly #waits: Waits;
   /** Callbacks that wake the pending `until` calls. */
   readonly #waiting = new Set<() => void>();
 
@@ -63,14 +65,16 @@ export class LogFixture {
     underTest: LogsUnderTest,
     machines: ReadonlyMap<number, RecordingMachine>,
     faults: string[],
+    waits: Waits,
   ) {
-    this.#underTest = underTest;
+    this.#waits = waits;
+    this.#underTest = waits.watch("hooks", underTest);
     this.#machines = machines;
     this.#faults = faults;
     this.#nodes = underTest.logs.map((log, node) => this.#begin(node, log));
   }
 
-  static async open(make: MakeLogs): Promise<LogFixture> {
+  static async open(make: MakeLogs, waits: Waits): Promise<LogFixture> {
     const machines = new Map<number, RecordingMachine>();
     const faults: string[] = [];
     let fixture: LogFixture | undefined;
@@ -88,7 +92,7 @@ export class LogFixture {
       machines.set(node, machine);
       return machine;
     });
-    fixture = new LogFixture(underTest, machines, faults);
+    fixture = new LogFixture(underTest, machines, faults, waits);
     return fixture;
   }
 
@@ -124,15 +128,17 @@ export class LogFixture {
   /**
    * Waits until `find` returns a value. Calls it again whenever a node reports a leadership,
    * applies an entry or settles a proposal. Fails as soon as any node has broken a rule.
+   * @param condition describes `find` in the report of a timeout
    */
-  async until<T>(find: () => T | undefined | false): Promise<T> {
+  async until<T>(condition: string, find: () => T | undefined | false): Promise<T> {
     for (;;) {
       this.#assertFaultless();
       const found = find();
       if (found !== undefined && found !== false) return found;
-      await new Promise<void>((resolve) => {
+      const changed = new Promise<void>((resolve) => {
         this.#waiting.add(resolve);
       });
+      await this.#waits.track(condition, changed);
     }
   }
 
@@ -144,7 +150,7 @@ export class LogFixture {
 
   /** Waits for a leader with an epoch above `after`. */
   leader(after: Epoch = EPOCH_ZERO): Promise<ReportedLeader> {
-    return this.until(() => {
+    return this.until(`a node leads with an epoch above ${after}`, () => {
       const newest = this.#newestLeader();
       return newest !== undefined && newest.epoch > after && newest;
     });
@@ -175,10 +181,11 @@ export class LogFixture {
       const { node, epoch } = await this.leader();
       const proposal = this.propose(node);
       await this.until(
+        `a proposal at node ${node} settles, or the leader changes`,
         () => proposal.outcome !== undefined || (this.#newestLeader()?.epoch ?? EPOCH_ZERO) > epoch,
       );
       if (proposal.outcome?.type === "applied") return proposal.outcome;
-      await turn();
+      await this.#waits.track("the leader applies a proposal", turn());
     }
   }
 
@@ -193,7 +200,7 @@ export class LogFixture {
         );
       this.#assertFaultless();
       if (shown) return;
-      await turn();
+      await this.#waits.track(`a barrier at node ${node} resolves`, turn());
     }
   }
 
@@ -259,7 +266,9 @@ export class LogFixture {
       const open = this.#proposals.filter(({ outcome }) => outcome === undefined);
       // A log may learn that an entry was superseded only when another one is decided in its slot.
       for (let count = 0; count <= open.length; count++) await this.applied();
-      await this.until(() => open.every(({ outcome }) => outcome !== undefined));
+      await this.until("every proposal settles", () =>
+        open.every(({ outcome }) => outcome !== undefined),
+      );
       await Promise.all([...this.#nodes.keys()].map((node) => this.barrier(node)));
     }
     this.#assertFaultless();
@@ -288,14 +297,20 @@ export class LogFixture {
       machine !== undefined,
       `machineOf(${node}) must be called when node ${node} starts, but it was not`,
     );
-    const running: RunningNode = { log, machine, leadership: undefined, isOver: false };
-    void this.#follow(node, running);
+    const running: RunningNode = {
+      log: this.#waits.watch(`logs[${node}]`, log),
+      machine,
+      leadership: undefined,
+      isOver: false,
+    };
+    // This subscription is always pending, so it would not explain a timeout.
+    void this.#follow(node, log, running);
     return running;
   }
 
-  async #follow(node: number, running: RunningNode): Promise<void> {
+  async #follow(node: number, log: ReplicatedLog, running: RunningNode): Promise<void> {
     try {
-      for await (const leadership of running.log.leadership()) {
+      for await (const leadership of log.leadership()) {
         running.leadership = leadership;
         if (leadership.role === "leader") {
           this.#onLeader({ node, epoch: leadership.epoch });
@@ -348,7 +363,7 @@ export class LogFixture {
     const { epoch: last } = await this.leader();
     const reported = this.leaders.length;
     await change();
-    const next = await this.until(() => this.leaders[reported]);
+    const next = await this.until("a new leader is reported", () => this.leaders[reported]);
     assert.ok(
       next.epoch > last,
       `epochs must rise, but node ${next.node} leads with epoch ${next.epoch} after epoch ${last}`,

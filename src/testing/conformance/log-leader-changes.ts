@@ -118,7 +118,10 @@ async function newestWins(fixture: LogFixture): Promise<void> {
   for (;;) {
     await fixture.depose();
     const { epoch } = await fixture.depose();
-    await fixture.until(() => (epochIn(fixture.leadershipAt(node)) ?? EPOCH_ZERO) >= epoch);
+    await fixture.until(
+      `node ${node} reports epoch ${epoch}`,
+      () => (epochIn(fixture.leadershipAt(node)) ?? EPOCH_ZERO) >= epoch,
+    );
     const received = epochIn((await slow.next()).value);
     // "No leader" may be current again, or may be a stale queued event. The next event shows which.
     if (received === undefined) continue;

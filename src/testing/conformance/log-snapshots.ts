@@ -51,7 +51,12 @@ async function applyAnother(fixture: LogFixture, node: number): Promise<void> {
   const ended = new AbortController();
   const applying = fixture
     .applied()
-    .then(({ slot }) => fixture.until(() => fixture.machine(node).through >= slot));
+    .then(({ slot }) =>
+      fixture.until(
+        `node ${node} applies entry ${slot}`,
+        () => fixture.machine(node).through >= slot,
+      ),
+    );
   // The test itself reports a fault, which the log would take for a failure of the machine.
   await Promise.race([applying, sleep(OVERLAP_MS, undefined, { signal: ended.signal })]).catch(
     () => undefined,

@@ -16,6 +16,7 @@ import { type LogPower, type MakeLogs, MissingPower } from "./log-hooks.ts";
 import { LEADER_CHANGE_TESTS } from "./log-leader-changes.ts";
 import { CHANNEL, REFUSED, RETURNS_NO_BYTES, THROWS } from "./log-machine.ts";
 import { SNAPSHOT_TESTS } from "./log-snapshots.ts";
+import { explainTimeout, type Waits } from "./waits.ts";
 
 export interface LogConformanceTest {
   /** The behaviour that is tested. */
@@ -36,8 +37,8 @@ export interface LogConformanceTest {
 
 /**
  * Returns the conformance tests for a log. Each test calls `make` once, and fails by rejecting or
- * by exceeding the runner's timeout. The tests wait only for events, so the nodes may use any
- * clock.
+ * by exceeding the runner's timeout. Vitest and `node:test` then report what the test was waiting
+ * for, if they call `run` directly. The tests wait only for events, so the nodes may use any clock.
  * @category Extension points
  */
 export function logConformance(make: MakeLogs): readonly LogConformanceTest[] {
@@ -45,7 +46,7 @@ export function logConformance(make: MakeLogs): readonly LogConformanceTest[] {
     const [name, , needs] = test;
     // Jest and Mocha would take a declared parameter for a completion callback.
     const run: LogConformanceTest["run"] = (...[context]) =>
-      runTest(make, test).catch((error: unknown) => {
+      explainTimeout(context, (waits) => runTest(make, test, waits)).catch((error: unknown) => {
         if (!(error instanceof MissingPower)) throw error;
         if (typeof context?.skip === "function") return void context.skip(error.message);
         if (!OPTIONAL_POWERS.includes(needs)) throw error;
@@ -55,8 +56,8 @@ export function logConformance(make: MakeLogs): readonly LogConformanceTest[] {
   });
 }
 
-async function runTest(make: MakeLogs, [, body, needs]: LogTest): Promise<void> {
-  const fixture = await LogFixture.open(make);
+async function runTest(make: MakeLogs, [, body, needs]: LogTest, waits: Waits): Promise<void> {
+  const fixture = await waits.track("make() settles", LogFixture.open(make, waits));
   try {
     if (needs !== undefined) fixture.require(needs);
     await body(fixture);
@@ -260,7 +261,7 @@ async function exactEpoch(fixture: LogFixture): Promise<void> {
 async function followerRefuses(fixture: LogFixture): Promise<void> {
   const { node } = await fixture.leader();
   for (const follower of fixture.others(node)) {
-    const leader = await fixture.until(() => {
+    const leader = await fixture.until(`node ${follower} names its leader`, () => {
       const known = fixture.leadershipAt(follower);
       return known?.role === "follower" && known.leader;
     });

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import type { NodeId } from "../../lib/base/ids.ts";
 import type { LogStorage } from "../../paxos/storage/log-storage.ts";
 import { type BatchPlan, formAlone, type LogHistory } from "./storage-batches.ts";
+import type { Waits } from "./waits.ts";
 
 /** A new, empty location for one node's durable state, such as a directory. */
 export interface StoragePlace {
@@ -20,14 +21,17 @@ export class StorageFixture {
   readonly #make: () => Promise<StoragePlace>;
   readonly #places: StoragePlace[] = [];
   readonly #opened: LogStorage[] = [];
+  readonly #waits: Waits;
 
-  constructor(make: () => Promise<StoragePlace>) {
+  constructor(make: () => Promise<StoragePlace>, waits: Waits) {
+    this.#waits = waits;
     this.#make = make;
   }
 
   /** Creates another storage location. */
   async place(): Promise<StoragePlace> {
-    const place = await this.#make();
+    const made = await this.#waits.track("make() settles", this.#make());
+    const place = this.#waits.watch("place", made);
     this.#places.push(place);
     return place;
   }
@@ -48,8 +52,8 @@ export class StorageFixture {
     readonly node?: NodeId;
   } = {}): Promise<LogStorage> {
     const storage = await (place ?? this.#places.at(-1) ?? (await this.place())).open(node);
-    this.#opened.push(storage);
-    return storage;
+    this.#opened.push(this.#waits.watch("storage", storage));
+    return this.storage;
   }
 
   /** Opens a storage and forms a cluster of this one node on it. @returns the expected log */
@@ -60,6 +64,10 @@ export class StorageFixture {
 
   async write(history: LogHistory, plan: BatchPlan): Promise<void> {
     await this.storage.write(history.next(plan));
+  }
+
+  async stageSnapshot(id: string): ReturnType<LogStorage["stageSnapshot"]> {
+    return this.#waits.watch("sink", await this.storage.stageSnapshot(id));
   }
 
   async close(): Promise<void> {

@@ -3,14 +3,16 @@
  * `test/unit/app` for each failure found, because a seed's run changes with the timing.
  */
 import fc from "fast-check";
-import { test } from "vitest";
+import { expect, test } from "vitest";
 import { type Action, simulateLife } from "../../support/life/simulation.ts";
 import { property } from "../../support/property.ts";
 import { isNightly, nightlyOnly, seedsUpTo } from "../../support/seeds.ts";
 
 test.each(seedsUpTo(12))(
   "every operation that reports success agrees with the model, with seed %i",
-  (seed) => simulateLife(seed),
+  async (seed) => {
+    await simulateLife(seed);
+  },
 );
 
 /** Actions that every run covers, whichever ones the seeds above draw. */
@@ -36,6 +38,15 @@ test.each(COMBINATIONS)("%s", async (_, actions) => {
   for (const seed of [1, ...nightlyOnly(2, 3, 4)]) await simulateLife(seed, actions);
 });
 
+// Each action is repeated, because its fault fires only about half of the time.
+test.each([
+  ["a crash during a write", "kill", 10, "crashesAtWrite"],
+  ["a full volume", "fill a volume", 8, "fullVolumes"],
+] as const)("an archive survives %s", async (_, action, times, fault) => {
+  const fired = await simulateLife(1, Array(times).fill(action));
+  expect(fired[fault]).toBeGreaterThan(0);
+});
+
 /** These combinations are properties, so that the quick tier has restores and outdated data. */
 const DISASTERS: typeof COMBINATIONS = [
   ["a restore follows one history, and repairs a copy", ["add a machine", "restore a point"]],
@@ -47,7 +58,9 @@ for (const [name, actions] of DISASTERS) {
   const seeds = fc.noShrink(fc.noBias(fc.integer({ min: 1, max: 1_000_000 })));
   property(
     name,
-    fc.asyncProperty(seeds, (seed) => simulateLife(seed, actions)),
+    fc.asyncProperty(seeds, async (seed) => {
+      await simulateLife(seed, actions);
+    }),
     { runs: isNightly ? 4 : 1 },
   );
 }

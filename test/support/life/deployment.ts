@@ -105,6 +105,8 @@ export class Deployment {
   readonly copy = new Map<unknown, unknown>();
   /** The cursors of transfers that earlier actions have booked. */
   readonly oldTransfers: string[] = [];
+  /** How often the faults that depend on a later write have fired. */
+  readonly fired = { crashesAtWrite: 0, fullVolumes: 0 };
   release = FIRST_RELEASE;
   /** Whether a wrong time may have been stored permanently, so that a time may be refused. */
   hasWrongTimes = false;

@@ -19,7 +19,9 @@ export async function kill(life: Deployment, pod: number): Promise<void> {
   let writes = life.prng.below(12);
   if (life.prng.chance(0.5)) life.crash(pod);
   disk.before = ({ name }) => {
-    if (!/^(read|list)/.test(name) && writes-- === 0) life.crash(pod);
+    if (/^(read|list)/.test(name) || writes-- !== 0) return;
+    life.fired.crashesAtWrite += 1;
+    life.crash(pod);
   };
   await life.call(3);
   disk.before = undefined;
@@ -40,6 +42,8 @@ export async function fillVolume(life: Deployment, pod: number): Promise<void> {
   disk.capacityBytes = 2 ** 40;
   disk.capacityBytes -= (await disk.freeBytes(ARCHIVE)) - life.prng.below(3_000);
   await life.call(4);
+  const problems = life.runningPods.map((id) => life.cluster.node(id).status().archive?.problem);
+  if (problems.some((problem) => problem?.includes("ENOSPC"))) life.fired.fullVolumes += 1;
   notePromises(life);
   await checkArchive(life, pod);
   disk.capacityBytes = Number.POSITIVE_INFINITY;

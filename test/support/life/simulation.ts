@@ -56,7 +56,10 @@ export function drawActions(seed: number): readonly Action[] {
 }
 
 /** @throws Error that names the seed and the action after which a check failed */
-export async function simulateLife(seed: number, actions = drawActions(seed)): Promise<void> {
+export async function simulateLife(
+  seed: number,
+  actions = drawActions(seed),
+): Promise<Deployment["fired"]> {
   const life = await Deployment.start(seed, { erases: actions.includes("erase a row") });
   // Most actions affect one pod, so that their effects on its archive combine.
   const unlucky = life.pick(PODS);
@@ -77,6 +80,7 @@ export async function simulateLife(seed: number, actions = drawActions(seed)): P
     for (const volume of life.listVolumes()) {
       checkEnd(life, await restore(volume.disk.powerCut()), [volume]);
     }
+    return life.fired;
   } catch (cause) {
     throw new Error(`seed ${seed}, after ${begun.join(", ")}: ${cause}`, { cause });
   } finally {

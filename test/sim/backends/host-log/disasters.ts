@@ -6,6 +6,10 @@ import { decodeRecord, isRecord } from "../../../../src/backends/host-log/record
 import { FaultyProcess } from "../../../support/host-log/faulty-process.ts";
 import { type Host, Hosts } from "../../../support/host-log/hosts.ts";
 import { OPTIONS, startStray } from "../../../support/host-log/simulation.ts";
+import { Reached } from "../../../support/reached.ts";
+
+/** The records that a recovery appends, in order. */
+const APPENDS = ["first bookmark", "second bookmark", "seal"] as const;
 
 export const anyDisaster = fc.record({
   loses: fc.constantFrom("tail", "tail", "log", "nothing"),
@@ -22,8 +26,17 @@ export const anyDisaster = fc.record({
     fc.constant("storage"),
     fc.constantFrom("first backup", "last backup", "backup of the tail"),
   ),
+  /** An append of a recovery that passes its deadline, so that the operator repeats the recovery. */
+  lateAppend: fc.option(
+    fc.record({
+      record: fc.constantFrom(...APPENDS),
+      landsBefore: fc.constantFrom(...APPENDS, "start", "next calls"),
+    }),
+    { nil: undefined, freq: 2 },
+  ),
 });
 export type Disaster = typeof anyDisaster extends fc.Arbitrary<infer T> ? T : never;
+type LateAppend = NonNullable<Disaster["lateAppend"]>;
 type Running = { readonly process: FaultyProcess; readonly host: Host };
 
 interface Aftermath {
@@ -52,9 +65,10 @@ export async function simulateDisasters(
   seed: number,
   isConsecutive: boolean,
   disasters: readonly Disaster[],
+  reached = new Reached(),
 ): Promise<void> {
   using hosts = new Hosts({ seed, isConsecutive });
-  const run = new Run(hosts);
+  const run = new Run(hosts, reached);
   await run.start(true);
   const backup = await run.nodes[1].host.log.backup();
   for (const disaster of disasters) {
@@ -72,10 +86,13 @@ export async function simulateDisasters(
     const isUnwarned =
       isBackup && (await run.attempt({ ...choices, allowOutdatedSnapshot: false }));
     if (!isBackup && aftermath.hasHistory) await run.attempt({ ...choices, hostEntriesFrom: 1 });
+    if (disaster.lateAppend) await run.missDeadline(choices, disaster.lateAppend);
     await run.recover(choices);
     const late = hosts.log.entries.filter(({ bytes }) => isRecord(bytes));
     const issued = run.numbers.length;
+    await run.landLateAppend("start");
     await run.start(false);
+    await run.landLateAppend("next calls");
     for (const { bytes } of late) await hosts.backend.append(bytes);
     await run.serve();
 
@@ -99,10 +116,13 @@ class Run {
   /** The operator's own records: every number that a caller has received. */
   readonly numbers: number[] = [];
   readonly #hosts: Hosts;
+  readonly #reached: Reached;
+  #inFlight: (LateAppend & { readonly land: () => Promise<void> }) | undefined;
   #last = { timestamp: 0n, epoch: 0n, token: 0 };
   #names = 0;
 
-  constructor(hosts: Hosts) {
+  constructor(hosts: Hosts, reached: Reached) {
+    this.#reached = reached;
     this.#hosts = hosts;
   }
 
@@ -215,6 +235,39 @@ class Run {
     );
   }
 
+  /** Runs a recovery that fails because one of its appends stays in flight. */
+  async missDeadline(choices: Choices, late: LateAppend): Promise<void> {
+    const { backend } = this.#hosts;
+    // A hurried attempt may have completed the recovery.
+    if ((await backend.loadSnapshot()) !== undefined) return;
+    let appends = 0;
+    const append = (bytes: Uint8Array) => {
+      if (APPENDS[appends++] !== late.record) return backend.append(bytes);
+      return new Promise<number>((resolve) => {
+        this.#inFlight = { ...late, land: () => backend.append(bytes).then(resolve) };
+      });
+    };
+    const options = {
+      ...this.#complete(choices),
+      backend: { ...backend, append },
+      deadlineMs: 100,
+    };
+    await expect(this.#hosts.recover(options)).rejects.toThrow(
+      "TSO_DEADLINE: the backend's append()",
+    );
+  }
+
+  /** Lets the append in flight reach the log, if it is due before this step. */
+  async landLateAppend(step: LateAppend["landsBefore"] | undefined): Promise<void> {
+    const late = this.#inFlight;
+    if (late === undefined || late.landsBefore !== step) return;
+    this.#inFlight = undefined;
+    await late.land();
+    const isRecovered = step === "start" || step === "next calls";
+    this.#reached.note(`a late ${late.record}`);
+    this.#reached.note(`an append lands ${isRecovered ? "after" : "during"} the next recovery`);
+  }
+
   /** Crashes before and after each call of the backend in turn, until a snapshot is saved. */
   async recover(choices: Choices): Promise<void> {
     const hosts = this.#hosts;
@@ -222,8 +275,13 @@ class Run {
     // Half of the runs recover immediately, because the crashes give the clock time to advance.
     const first = hosts.prng.chance(0.5) ? 0 : Number.POSITIVE_INFINITY;
     for (let steps = first; (await hosts.backend.loadSnapshot()) === undefined; steps++) {
+      let appends = 0;
+      const append = async (bytes: Uint8Array) => {
+        await this.landLateAppend(APPENDS[appends++]);
+        return hosts.backend.append(bytes);
+      };
       await hosts
-        .recover({ ...options, backend: crashAfter(steps, hosts.backend) })
+        .recover({ ...options, backend: crashAfter(steps, { ...hosts.backend, append }) })
         .catch((error) => {
           if (!String(error).includes("crashed")) throw error;
         });

@@ -1,7 +1,17 @@
 import fc from "fast-check";
 import { test } from "vitest";
 import { property } from "../../../support/property.ts";
+import { Reached } from "../../../support/reached.ts";
 import { anyDisaster, type Disaster, simulateDisasters } from "./disasters.ts";
+
+const reached = new Reached();
+const afterRuns = reached.require(60, [
+  "a late first bookmark",
+  "a late second bookmark",
+  "a late seal",
+  "an append lands during the next recovery",
+  "an append lands after the next recovery",
+]);
 
 property(
   "after losses and recoveries, no number repeats, and timestamps, epochs and lease tokens rise",
@@ -9,9 +19,9 @@ property(
     fc.nat(),
     fc.boolean(),
     fc.noBias(fc.array(anyDisaster, { minLength: 1, maxLength: 3 })),
-    simulateDisasters,
+    (...run) => simulateDisasters(...run, reached),
   ),
-  { runs: 60 },
+  { runs: 60, afterRuns },
 );
 
 const LOST_TAIL: Disaster = {
@@ -21,6 +31,7 @@ const LOST_TAIL: Disaster = {
   repeatsAppend: false,
   reusesPositions: false,
   source: "storage",
+  lateAppend: undefined,
 };
 
 // The property draws each of these combinations too rarely for one run.

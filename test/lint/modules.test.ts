@@ -27,13 +27,13 @@ test("finds the target of every form of import", () => {
   ).toEqual(["a", "b", undefined, undefined, "g"]);
 });
 
-test("takes nothing else for an import", () => {
+test("ignores code that only resembles an import, such as import.meta", () => {
   const source =
     'import.meta.url; a.import("b"); const c = { import: "d" }; export const from = "e"; export { from }; "f"; export type G = "h"; const require = 1;';
   expect(targets(source)).toEqual([]);
 });
 
-test("knows the line of an import and of an export without a name", () => {
+test("reports the line numbers of imports and of unnamed exports", () => {
   const { imports, unnamedExports } = readModule(
     `/*\n*/ import a from "a"; \`\n\${b}\n\`;\nexport default c;\nexport * from "d";`,
   );
@@ -42,7 +42,7 @@ test("knows the line of an import and of an export without a name", () => {
 });
 
 test.each(["'", "`${", "a = /[/", "(", "import a;"])(
-  "refuses what it cannot read: %s",
+  "throws on source that it cannot parse: %s",
   (source) => {
     expect(() => readModule(source)).toThrow();
   },

@@ -344,7 +344,7 @@ test("a hint without an epoch to the cached leader keeps its epoch, and is not r
   expect(leaders.leader(TTL_MS), "and it extends the time").toBeDefined();
 });
 
-test("an expired entry does not refuse hints, but the epoch of an answer does", () => {
+test("after the cached leader expires, a hint is refused only if its epoch is outdated", () => {
   const leaders = seated(epoch(5n));
   expect(leaders.acceptHint({ endpoint: "d:9", epoch: undefined }, TTL_MS)).toBe(true);
   expect(leaders.acceptHint({ endpoint: "d:9", epoch: epoch(4n) }, TTL_MS)).toBe(false);

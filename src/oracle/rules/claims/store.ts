@@ -80,8 +80,9 @@ export class ClaimStore {
   }
 
   /**
-   * Yields the claims in insertion order, skipping the first `added` that were added. Each entry
-   * must be read before the store changes.
+   * Yields the claims in insertion order, starting at insertion number `added`. Insertions count
+   * from 0, and include claims that have since been deleted. Each entry must be read before the
+   * store changes.
    */
   *entries(added = 0): IterableIterator<Entry<ClaimRecorded>> {
     const first = Math.floor(added / PAGE_CLAIMS);

@@ -27,12 +27,6 @@ const BUGS = [
     says: /retry: .*"order-\d+".* applied with number 1/,
   },
   {
-    name: "a retry that is told the next order's number",
-    find: "return encode(existing);",
-    planted: "return encode({ ...existing, number: String(blockStarts(at.earlier[0])[0]) });",
-    says: /retry: .*"order-\d+".* found .*"number":"2".* expected .*"number":"1"/,
-  },
-  {
     name: "an invoice that is dated by the node's clock",
     find: "[0]), cents }",
     planted: "[0]), cents, year: new Date().getUTCFullYear() }",
@@ -45,17 +39,26 @@ const BUGS = [
     says: /snapshot-state: .*"pay".* found .*"paid":true.* expected/,
   },
   {
-    name: "a field missing from the snapshot",
-    find: "yield encode(entry)",
-    planted: "yield encode([entry[0], { ...entry[1], paid: undefined }])",
-    says: /snapshot-state: .* expected .*"paid":true/,
-  },
-  {
     name: "a check that changes the state",
     find: RETRY,
     planted: `if (existing) this.invoices.set(orderId, { ...existing, cents }); ${RETRY}`,
     says: /read-only-check: .*"order-\d+".* offset \d+/,
   },
+  // These fail the same checks as two of the bugs above.
+  ...nightlyOnly(
+    {
+      name: "a retry that is told the next order's number",
+      find: "return encode(existing);",
+      planted: "return encode({ ...existing, number: String(blockStarts(at.earlier[0])[0]) });",
+      says: /retry: .*"order-\d+".* found .*"number":"2".* expected .*"number":"1"/,
+    },
+    {
+      name: "a field missing from the snapshot",
+      find: "yield encode(entry)",
+      planted: "yield encode([entry[0], { ...entry[1], paid: undefined }])",
+      says: /snapshot-state: .* expected .*"paid":true/,
+    },
+  ),
 ];
 
 const workspace = new Processes();

@@ -11,6 +11,7 @@ import { CallLoad } from "../../support/processes/call-load.ts";
 import { NODES, type NodeNumber, OracleCluster } from "../../support/processes/oracle-cluster.ts";
 import { unpackReleasedBuild } from "../../support/processes/released-build.ts";
 import { Processes } from "../../support/processes/server-process.ts";
+import { isNightly } from "../../support/seeds.ts";
 import { until } from "../../support/until.ts";
 import { ADMIN_ANYWHERE, AdminClient, adminAddress } from "../../support/wire/admin-client.ts";
 
@@ -31,54 +32,59 @@ afterAll(async () => {
   await processes.end();
 });
 
-test("every node is updated from the first 0.1.0, back, and again, under load: no call fails", async () => {
-  const released = unpackReleasedBuild(processes.directory(), "oracle-1");
-  const updated = new Set<NodeNumber>();
-  // a client's session is stored in a format of its own
-  let flags: readonly string[] = ["--sessions-max", "0"];
-  const nodes = await OracleCluster.start({
-    command: (node) => (updated.has(node) ? undefined : released),
-    startArgs: (node) => {
-      if (!updated.has(node)) return [];
-      // as the Helm chart has it: without effect for a disk that belongs to a cluster
-      const members = NODES.map((each) => nodes.links.address(each));
-      return [...ADMIN_ANYWHERE, "--join", members.join(","), ...flags];
-    },
-  });
-  cluster = nodes;
-  await nodes.waitForCatchUp();
-  client = OracleClient.connect(nodes.endpoints);
-  const load = new CallLoad(client, CALLERS);
-  const restart = async (node: NodeNumber): Promise<void> => {
-    await nodes.restartInTurn(node);
-    for (const each of updated) await expectFormats(nodes, each, updated);
+// In `verify`, `previous-release.test.ts` and `raised-limits.test.ts` make rolling updates.
+test.runIf(isNightly)(
+  "every node is updated from the first 0.1.0, back, and again, under load: no call fails",
+  async () => {
+    const released = unpackReleasedBuild(processes.directory(), "oracle-1");
+    const updated = new Set<NodeNumber>();
+    // a client's session is stored in a format of its own
+    let flags: readonly string[] = ["--sessions-max", "0"];
+    const nodes = await OracleCluster.start({
+      command: (node) => (updated.has(node) ? undefined : released),
+      startArgs: (node) => {
+        if (!updated.has(node)) return [];
+        // as the Helm chart has it: without effect for a disk that belongs to a cluster
+        const members = NODES.map((each) => nodes.links.address(each));
+        return [...ADMIN_ANYWHERE, "--join", members.join(","), ...flags];
+      },
+    });
+    cluster = nodes;
+    await nodes.waitForCatchUp();
+    client = OracleClient.connect(nodes.endpoints);
+    const load = new CallLoad(client, CALLERS);
+    const restart = async (node: NodeNumber): Promise<void> => {
+      await nodes.restartInTurn(node);
+      for (const each of updated) await expectFormats(nodes, each, updated);
+      await load.progress(PROGRESS);
+    };
+    const update = async (): Promise<void> => {
+      for (const node of NODES) {
+        updated.add(node);
+        await restart(node);
+      }
+    };
+
     await load.progress(PROGRESS);
-  };
-  const update = async (): Promise<void> => {
+    await update();
     for (const node of NODES) {
-      updated.add(node);
+      updated.delete(node);
       await restart(node);
     }
-  };
-
-  await load.progress(PROGRESS);
-  await update();
-  for (const node of NODES) {
-    updated.delete(node);
-    await restart(node);
-  }
-  flags = ["--max-seq-keys", String(RAISED)];
-  await update();
-  await until("a new format is in use", async () => {
-    const leader = await nodes.leader();
-    const status = leader && (await nodes.node(leader).status());
-    return status?.maxSequences === RAISED || undefined;
-  });
-  await load.progress(PROGRESS);
-  const faults = await load.end();
-  process.stdout.write(`${load.figures()}\n`);
-  expect(faults).toEqual([]);
-}, 240_000); // nine restarts, each of which waits until all nodes are in step
+    flags = ["--max-seq-keys", String(RAISED)];
+    await update();
+    await until("a new format is in use", async () => {
+      const leader = await nodes.leader();
+      const status = leader && (await nodes.node(leader).status());
+      return status?.maxSequences === RAISED || undefined;
+    });
+    await load.progress(PROGRESS);
+    const faults = await load.end();
+    process.stdout.write(`${load.figures()}\n`);
+    expect(faults).toEqual([]);
+  },
+  240_000, // nine restarts, each of which waits until all nodes are in step
+);
 
 /** Waits until `asked`, an updated node, knows which formats each node reads. */
 async function expectFormats(

@@ -14,8 +14,8 @@ import {
   parseInjections,
 } from "../../../support/injections/injection.ts";
 import { cellsOf } from "../../../support/injections/matrix.ts";
+import { nightlyOnly } from "../../../support/seeds.ts";
 
-const RANDOM_FAILURES = 3;
 const SEED = Number(process.env["SEED"] ?? Date.now() % 1_000_000);
 
 /** Each failure separates a decision from its answer. */
@@ -54,26 +54,28 @@ test.each([
   });
 });
 
-test(`${RANDOM_FAILURES} random failures, anywhere in a cluster, give its clients no wrong answer`, {
-  timeout: 300_000,
-}, async () => {
-  const cells = cellsOf({}).filter(({ role }) => role !== "single");
-  const [batch = []] = batchesOf(drawInjections(cells, SEED));
-  const done: Injection[] = [];
-  let fired = 0;
-  const problems = await runBatch(batch, {
-    seed: SEED,
-    isOver: () => fired >= RANDOM_FAILURES,
-    onOutcome: (injection, { happened }) => {
-      done.push(injection);
-      if (happened > 0) fired += 1;
-    },
-  });
-  const command = commandOf(batch.slice(0, done.length + (problems.length > 0 ? 1 : 0)), SEED);
-  process.stdout.write(`${fired} failures; run them again: ${command}\n`);
-  expect({ problems: problems.length, first: problems.slice(0, 3), fired }, command).toEqual({
-    problems: 0,
-    first: [],
-    fired: RANDOM_FAILURES,
-  });
-});
+test.each(nightlyOnly(3))(
+  "%i random failures, anywhere in a cluster, give its clients no wrong answer",
+  { timeout: 300_000 },
+  async (failures) => {
+    const cells = cellsOf({}).filter(({ role }) => role !== "single");
+    const [batch = []] = batchesOf(drawInjections(cells, SEED));
+    const done: Injection[] = [];
+    let fired = 0;
+    const problems = await runBatch(batch, {
+      seed: SEED,
+      isOver: () => fired >= failures,
+      onOutcome: (injection, { happened }) => {
+        done.push(injection);
+        if (happened > 0) fired += 1;
+      },
+    });
+    const command = commandOf(batch.slice(0, done.length + (problems.length > 0 ? 1 : 0)), SEED);
+    process.stdout.write(`${fired} failures; run them again: ${command}\n`);
+    expect({ problems: problems.length, first: problems.slice(0, 3), fired }, command).toEqual({
+      problems: 0,
+      first: [],
+      fired: failures,
+    });
+  },
+);

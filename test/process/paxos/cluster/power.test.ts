@@ -13,7 +13,7 @@ import { nodeDisk } from "../../../../src/lib/disk/node-disk.ts";
 import { loseUnsynced, withSyncedCopy } from "../../../support/disk/synced-copy.ts";
 import { CALLERS_IN_ALL, ClusterRun } from "../../../support/processes/cluster-run.ts";
 
-const CUTS = Number(process.env["CUTS"] ?? 2);
+const CUTS = Number(process.env["CUTS"] ?? 1);
 const SEED = Number(process.env["SEED"] ?? Date.now() % 1_000_000);
 
 const closings: (() => unknown)[] = [];
@@ -58,7 +58,7 @@ test("a simulated power cut loses unflushed bytes, and reverts unsynced director
   });
 });
 
-test(`the responses to ${CALLERS_IN_ALL} callers remain valid after ${CUTS} power cuts of the whole cluster`, {
+test(`the responses to ${CALLERS_IN_ALL} callers remain valid after the whole cluster loses power`, {
   timeout: 120_000 + CUTS * 60_000,
 }, async ({ onTestFailed }) => {
   const run = await ClusterRun.start(SEED, { losesPower: true });

@@ -21,6 +21,11 @@ function merged(current: OracleTables, imported: OracleTables): OracleTables {
   return tables;
 }
 
+/** The reuse time concerns only the leaders of one oracle, so exports and imports omit it. */
+function observePortable(tables: OracleTables) {
+  return { ...observe(tables), reuseMs: 0 };
+}
+
 const sequence = (key: string, first: bigint, next: bigint): OracleChange => ({
   type: "sequence",
   key,
@@ -51,7 +56,7 @@ property(
   fc.property(anyLife, (steps) => {
     const { state } = new OracleLife().live(steps).machine;
     const taken = merged(new OracleTables(), state);
-    expect(observe(taken)).toEqual(observe(state));
+    expect(observe(taken)).toEqual(observePortable(state));
     expect(importChanges(taken, state)).toEqual([]);
   }),
 );
@@ -147,7 +152,7 @@ property(
       sequences: state.sequenceCount,
       leases: state.leaseCount,
     });
-    expect(observe(tables)).toEqual(observe(state));
+    expect(observe(tables)).toEqual(observePortable(state));
     expect(() => read(bytes.subarray(0, drawn % bytes.length))).toThrow("TSO_WRONG_FORMAT");
   }),
 );

@@ -4,6 +4,7 @@ import { expect, test } from "vitest";
 import { defineMachine, type State, table } from "../../../src/app/index.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { property } from "../../support/property.ts";
+import { nightlyOnly } from "../../support/seeds.ts";
 
 const state = { rows: table<number, boolean>() };
 
@@ -82,7 +83,7 @@ async function checkElection({ seed, nodes, work, cutAfterMs, vanishesAfterMs }:
   expect(cluster.faults).toEqual([]);
 }
 
-test.each([137, 400, 700, 900])(
+test.each([137, ...nightlyOnly(400, 700, 900)])(
   "a leader that loses its quorum before a migration is replaced: seed %i",
   (seed) =>
     checkElection({ seed, nodes: 5, work: "migration", cutAfterMs: 0, vanishesAfterMs: null }),

@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import { blockStarts, describeRefusal, takeBlocks } from "../../../src/oracle/blocks.ts";
 import { FailoverCluster } from "../../../src/testing/failover/cluster.ts";
+import { seedsUpTo } from "../../support/seeds.ts";
 
 const EMPTY = new Uint8Array();
 const machines = () => ({
@@ -22,7 +23,7 @@ async function takeFirst(cluster: FailoverCluster<ReturnType<typeof machines>>) 
 }
 
 test.each([1, 3, 5])("a new cluster of %d takes it as soon as it serves", async (nodes) => {
-  for (let seed = 0; seed < 10; seed++) {
+  for (const seed of [0, ...seedsUpTo(9)]) {
     const cluster = await FailoverCluster.start({ seed, nodes, machines });
     try {
       expect(await takeFirst(cluster)).toEqual([0n]);

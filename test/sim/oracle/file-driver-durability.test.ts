@@ -15,7 +15,7 @@ import { FaultyDisk, type PowerCut } from "../../../src/testing/faulty-disk.ts";
 import { type CrashPoint, crashingDisk, isCrash } from "../../support/disk/crashes.ts";
 import { range } from "../../support/disk/journals.ts";
 import { drawRun, printView, type Run, runOf } from "../../support/oracle/oracle-runs.ts";
-import { isNightly } from "../../support/seeds.ts";
+import { isNightly, nightlyOnly } from "../../support/seeds.ts";
 
 const DIRECTORY = "/data";
 const COMMANDS = 200;
@@ -146,7 +146,7 @@ async function wholeRun(run: Run, segmentBytes: number): Promise<FaultyDisk> {
 const CUTS: readonly [() => PowerCut, ...(() => PowerCut)[]] = [
   () => "drops",
   () => "keeps",
-  ...range(1, 4).map((seed) => () => createPrng(seed)),
+  ...[1, ...nightlyOnly(2, 3, 4)].map((seed) => () => createPrng(seed)),
 ];
 const WHEN: readonly [CrashPoint["when"], CrashPoint["when"]] = ["before", "after"];
 

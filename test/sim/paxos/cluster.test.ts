@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { resolveCoreOptions } from "../../../src/paxos/core/model/options.ts";
 import { drawSettings, PROFILES } from "../../../src/testing/cluster/settings.ts";
 import { SimulationFailure, simulateCluster } from "../../../src/testing/cluster/simulation.ts";
-import { seedsUpTo } from "../../support/seeds.ts";
+import { isNightly, seedsUpTo } from "../../support/seeds.ts";
 
 describe.each(PROFILES)("profile %s", (profile) => {
   test.each(seedsUpTo(6))(
@@ -57,7 +57,7 @@ test("a connected majority replaces a leader that pauses without a quorum (E7)",
     .filter((seed) => drawSettings(seed, "partitions").nodes >= 5)
     .slice(0, 8);
   expect(seeds).toHaveLength(8);
-  for (const seed of seeds) {
+  for (const seed of isNightly ? seeds : seeds.slice(0, 3)) {
     const settings = { ...drawSettings(seed, "partitions"), chaosEvents: 500 };
     simulateCluster({ seed, profile: "partitions", settings });
   }

@@ -20,6 +20,7 @@ import { HistoryChecker, type NodeHistory } from "../../support/scopes/history-c
 import { type Log, Logs, prefix, runsOf } from "../../support/scopes/logs.ts";
 import { membersOf } from "../../support/scopes/members.ts";
 import { SCOPES } from "../../support/scopes/scopes.ts";
+import { seedsUpTo } from "../../support/seeds.ts";
 
 const one = 1 as NodeId;
 const two = 2 as NodeId;
@@ -62,7 +63,7 @@ test("reports a scope that is too large to explore", () => {
 });
 
 describe("a replica that is frozen and thawed behaves like one that keeps running", () => {
-  test.each([1, 2, 3, 4, 5, 6, 7, 8])("run %i", (seed) => {
+  test.each(seedsUpTo(8))("run %i", (seed) => {
     const prng = createPrng(seed);
     // For the one that continues, too, all that waits has always waited long enough.
     const core = { ...resolveCoreOptions(), heartbeatTicks: 0, graceTicks: 0, retransmitTicks: 0 };

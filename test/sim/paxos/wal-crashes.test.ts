@@ -25,6 +25,7 @@ import {
 } from "../../../src/testing/conformance/storage-batches.ts";
 import { FaultyDisk, type Operation, type PowerCut } from "../../../src/testing/faulty-disk.ts";
 import { type CrashPoint, crashingDisk, isCrash } from "../../support/disk/crashes.ts";
+import { seedsUpTo } from "../../support/seeds.ts";
 
 const DIRECTORY = "/data";
 const NODE = 1 as NodeId;
@@ -181,7 +182,7 @@ const TEARS = 3;
 const CUTS: readonly (() => PowerCut)[] = [
   () => "drops",
   () => "keeps",
-  ...Array.from({ length: TEARS }, (_, seed) => () => createPrng(seed + 1)),
+  ...seedsUpTo(TEARS).map((seed) => () => createPrng(seed)),
 ];
 const WHEN: readonly [CrashPoint["when"], CrashPoint["when"]] = ["before", "after"];
 

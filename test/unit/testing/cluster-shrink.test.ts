@@ -4,6 +4,7 @@ import { type ClusterObserver, Violation } from "../../../src/testing/cluster/ob
 import { drawSettings, type Profile } from "../../../src/testing/cluster/settings.ts";
 import { shrinkFailure } from "../../../src/testing/cluster/shrink.ts";
 import { SimulationFailure, simulateCluster } from "../../../src/testing/cluster/simulation.ts";
+import { seedsUpTo } from "../../support/seeds.ts";
 
 const QUIET: ClusterObserver = {
   started() {},
@@ -52,20 +53,17 @@ function firstFailure(
   throw new Error("none of fifty seeds fails");
 }
 
-test.each([1, 2, 3, 4, 5, 6, 7, 8])(
-  "the faults of seed %s as a script reproduce the run",
-  (seed) => {
-    for (const profile of ["default", "crash-storm", "partitions", "aimed"] as const) {
-      const { settings, struck, traceHash } = simulateCluster({ seed, profile });
-      const again = simulateCluster({
-        seed,
-        profile,
-        settings: { ...settings, faults: { ...settings.faults, script: struck } },
-      });
-      expect(again.traceHash).toBe(traceHash);
-    }
-  },
-);
+test.each(seedsUpTo(8))("the faults of seed %s as a script reproduce the run", (seed) => {
+  for (const profile of ["default", "crash-storm", "partitions", "aimed"] as const) {
+    const { settings, struck, traceHash } = simulateCluster({ seed, profile });
+    const again = simulateCluster({
+      seed,
+      profile,
+      settings: { ...settings, faults: { ...settings.faults, script: struck } },
+    });
+    expect(again.traceHash).toBe(traceHash);
+  }
+});
 
 describe("shrinking a failing run", () => {
   const failure = firstFailure("crash-storm", bothDown);

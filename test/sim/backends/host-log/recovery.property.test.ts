@@ -2,6 +2,7 @@ import fc from "fast-check";
 import { test } from "vitest";
 import { property } from "../../../support/property.ts";
 import { Reached } from "../../../support/reached.ts";
+import { seedsUpTo } from "../../../support/seeds.ts";
 import { anyDisaster, type Disaster, simulateDisasters } from "./disasters.ts";
 
 const reached = new Reached();
@@ -42,7 +43,7 @@ test.each<[string, boolean, Partial<Disaster>]>([
   ["a backup has only a part of the lost tail", true, { source: "backup of the tail" }],
   ["a lost record arrives again after new entries", true, { repeatsAppend: true }],
 ])("a recovery keeps every record if %s", async (_, isConsecutive, conditions) => {
-  for (let seed = 1; seed <= 6; seed++) {
+  for (const seed of seedsUpTo(6)) {
     await simulateDisasters(seed, isConsecutive, [{ ...LOST_TAIL, ...conditions }]);
   }
 });

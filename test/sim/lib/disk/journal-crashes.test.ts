@@ -20,6 +20,7 @@ import {
   reopen,
   segmentPath,
 } from "../../../support/disk/journals.ts";
+import { seedsUpTo } from "../../../support/seeds.ts";
 
 interface Append {
   readonly bytes?: number;
@@ -149,7 +150,7 @@ const TEARS = 6;
 const CUTS: readonly (() => PowerCut)[] = [
   () => "drops",
   () => "keeps",
-  ...range(1, TEARS).map((seed) => () => createPrng(seed)),
+  ...seedsUpTo(TEARS).map((seed) => () => createPrng(seed)),
 ];
 const WHEN: readonly [CrashPoint["when"], CrashPoint["when"]] = ["before", "after"];
 

@@ -3,24 +3,27 @@ import { execFile } from "node:child_process";
 import { cpSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { afterEach, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, test } from "vitest";
 import { findSamples, ROOT, readFile } from "../../support/manual.ts";
 import { commandEnvironment, Processes } from "../../support/processes/server-process.ts";
 
 const MIB = 1024 * 1024;
 const processes = new Processes();
-afterEach(() => processes.end());
-
-/** Creates a project in which the built package is `tsoracle`, and a second copy of it is `copy`. */
-function createProject(files: Record<string, string>): string {
-  const project = processes.directory();
-  const copy = join(project, "node_modules/copy");
-  mkdirSync(copy, { recursive: true });
-  symlinkSync(ROOT, join(project, "node_modules/tsoracle"));
+const copy = processes.directory();
+beforeAll(() => {
   symlinkSync(join(ROOT, "node_modules"), join(copy, "node_modules"));
   for (const name of ["package.json", "dist"]) {
     cpSync(join(ROOT, name), join(copy, name), { recursive: true });
   }
+});
+afterAll(() => processes.end());
+
+/** Creates a project in which the built package is `tsoracle`, and a second copy of it is `copy`. */
+function createProject(files: Record<string, string>): string {
+  const project = processes.directory();
+  mkdirSync(join(project, "node_modules"));
+  symlinkSync(ROOT, join(project, "node_modules/tsoracle"));
+  symlinkSync(copy, join(project, "node_modules/copy"));
   for (const [name, text] of Object.entries(files)) writeFileSync(join(project, name), text);
   return project;
 }

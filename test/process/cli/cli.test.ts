@@ -28,10 +28,8 @@ const { version } = JSON.parse(
   readFileSync(new URL("../../../package.json", import.meta.url), "utf8"),
 );
 
-/** Runs a verb against that server. */
+/** Runs a verb against that server, without the cost of a new process. */
 const ask = (...args: readonly string[]): Promise<Ended> =>
-  processes.run([...args, "--endpoints", server.address]);
-const askHere = (...args: readonly string[]): Promise<Ended> =>
   runInProcess([...args, "--endpoints", server.address, "--timeout", "60s"]);
 const run = (args: readonly string[], options?: StartOptions): Promise<Ended> =>
   processes.run(args, options);
@@ -99,7 +97,7 @@ describe.concurrent("client commands", () => {
   });
 
   test("ts prints more timestamps than fit in one grant", async () => {
-    const lines = await linesOf(ask("ts", "-n", "300000"));
+    const lines = await linesOf(run(["ts", "-n", "300000", "--endpoints", server.address]));
     expect(lines).toHaveLength(300_000);
     const values = lines.map(BigInt);
     expect(
@@ -108,18 +106,18 @@ describe.concurrent("client commands", () => {
   });
 
   test("decode prints the parts of a timestamp without contacting a server", async () => {
-    expect(await linesOf(run(["decode", "470668800000000123"]))).toEqual([
+    expect(await linesOf(runInProcess(["decode", "470668800000000123"]))).toEqual([
       "physical ms  1795458984375",
       "time         2026-11-23T18:36:24.375Z",
       "logical      123",
     ]);
-    expect(await jsonOf(run(["decode", "18446744073709551615", "--json"]))).toEqual({
+    expect(await jsonOf(runInProcess(["decode", "18446744073709551615", "--json"]))).toEqual({
       timestamp: "18446744073709551615",
       physicalMs: 2 ** 46 - 1,
       logical: 2 ** 18 - 1,
       time: "4199-11-24T01:22:57.663Z",
     });
-    expect(await linesOf(run(["decode", "0"]))).toEqual([
+    expect(await linesOf(runInProcess(["decode", "0"]))).toEqual([
       "physical ms  0",
       "time         1970-01-01T00:00:00.000Z",
       "logical      0",
@@ -196,21 +194,21 @@ describe.concurrent("client commands", () => {
   });
 
   test("seq next --first applies only to a new sequence", async () => {
-    const next = (first: string) => linesOf(askHere("seq", "next", "from 1", "--first", first));
+    const next = (first: string) => linesOf(ask("seq", "next", "from 1", "--first", first));
     expect([await next("1"), await next("50")]).toEqual([["1"], ["2"]]);
   });
 
   test("lease list prints the ID, quoted holder, holder epoch, expiry and state", async () => {
     const holder = "two\tcolumns";
     for (const epoch of ["1", "2"]) {
-      await linesOf(askHere("lease", "acquire", holder, "--ttl", "5m", "--holder-epoch", epoch));
+      await linesOf(ask("lease", "acquire", holder, "--ttl", "5m", "--holder-epoch", epoch));
     }
-    const lines = await linesOf(askHere("lease", "list"));
+    const lines = await linesOf(ask("lease", "list"));
     expect(lines.filter((line) => line.includes("columns"))).toEqual([
       expect.stringMatching(/^\d{13}\t"two\\tcolumns"\t1\t\d{13}\tsuperseded$/),
       expect.stringMatching(/^\d{13}\t"two\\tcolumns"\t2\t\d{13}\theld$/),
     ]);
-    expect(await jsonOf(askHere("lease", "list", "--json"))).toEqual({
+    expect(await jsonOf(ask("lease", "list", "--json"))).toEqual({
       leases: expect.arrayContaining([
         expect.objectContaining({ holder, holderEpoch: "2", ttlMs: "300000", superseded: false }),
       ]),
@@ -585,7 +583,7 @@ describe.concurrent("where options come from", () => {
   async function boundsOf(args: readonly string[], options?: StartOptions): Promise<string> {
     const started = await processes.serve(processes.directory(), args, options);
     const { reason } = await refusalOf(
-      run(["lease", "acquire", "x", "--ttl", "1ms", "--endpoints", started.address]),
+      runInProcess(["lease", "acquire", "x", "--ttl", "1ms", "--endpoints", started.address]),
     );
     await started.stop();
     return /\[(.*)\]/.exec(reason)?.[1] ?? reason;

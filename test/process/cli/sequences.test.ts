@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { OracleClient } from "../../../src/client/index.ts";
 import { epoch } from "../../../src/lib/base/epoch.ts";
+import { runInProcess } from "../../support/in-process.ts";
 import { addressOf, granted, serve as serveHere } from "../../support/oracle/served.ts";
 import { OracleCluster } from "../../support/processes/oracle-cluster.ts";
 import { type Ended, Processes, type Server } from "../../support/processes/server-process.ts";
@@ -31,7 +32,7 @@ function fileOf(text: string): string {
 
 function seq(args: readonly string[], endpoints: string | readonly string[]): Promise<Ended> {
   const [verb = "", ...rest] = args;
-  return processes.run(["seq", verb, "--endpoints", [endpoints].flat().join(","), ...rest]);
+  return runInProcess(["seq", verb, "--endpoints", [endpoints].flat().join(","), ...rest]);
 }
 
 async function listOf(endpoints: string | readonly string[]): Promise<string> {
@@ -134,7 +135,7 @@ describe("a file of sequences", () => {
       "",
     );
     const from = ["init", "--from", fileOf(text)];
-    const first = seq([...from, "--timeout", "1s"], server.address);
+    const first = processes.run(["seq", ...from, "--timeout", "1s", "--endpoints", server.address]);
     await sequencesOf(server.address, 1);
     await server.kill();
     expect(await first).toMatchObject({
@@ -152,9 +153,8 @@ describe("a file of sequences", () => {
     expect(Number(set)).toBeGreaterThan(0);
     const lines = new Set((await listOf(again.address)).trimEnd().split("\n"));
     expect(lines.size).toBe(MANY);
-    for (let index = 0; index < MANY; index++) {
-      expect(lines).toContain(`key ${index}\t${index + 1}\t${index + 1}`);
-    }
+    const expected = Array.from({ length: MANY }, (_, at) => `key ${at}\t${at + 1}\t${at + 1}`);
+    expect(expected.filter((line) => !lines.has(line))).toEqual([]);
   });
 
   test.runIf(isNightly)(

@@ -62,7 +62,7 @@ async function refusalOf(
 }
 
 async function timestampFrom(address: string): Promise<bigint> {
-  const { stdout } = await run(["ts", "--endpoints", address]);
+  const { stdout } = await runInProcess(["ts", "--endpoints", address]);
   return BigInt(stdout.trim());
 }
 
@@ -211,7 +211,7 @@ describe.concurrent("limits", () => {
     const granted = async (count: number, ...flags: readonly string[]): Promise<unknown> => {
       const server = await processes.serve(directory, flags);
       const asked = ["seq", "next", "a", "-n", String(count), "--endpoints", server.address];
-      const { code } = await run(asked);
+      const { code } = await runInProcess(asked);
       const { stderr } = await server.stop();
       const warnings = logLines(stderr).filter(({ level }) => level === "warn");
       return { code, warnings: warnings.map(({ msg }) => msg) };
@@ -250,10 +250,12 @@ describe.concurrent("a directory that cannot be used", () => {
     // sessions would write frames of their own
     const server = await processes.serve(good, [...LASTING, "--sessions-max", "0"]);
     for (let i = 0; i < GRANTS; i++) {
-      expect(await run(["seq", "next", "a", "--endpoints", server.address])).toMatchObject({
-        code: 0,
-        stdout: `${i}\n`,
-      });
+      expect(await runInProcess(["seq", "next", "a", "--endpoints", server.address])).toMatchObject(
+        {
+          code: 0,
+          stdout: `${i}\n`,
+        },
+      );
     }
     await server.kill();
     const segments = readdirSync(good).filter((name) => name.endsWith(".seg"));
@@ -295,7 +297,7 @@ describe.concurrent("a directory that cannot be used", () => {
   test("the undamaged directory is served", async () => {
     const directory = damaged(() => undefined);
     const server = await processes.serve(directory, [...LASTING]);
-    expect(await run(["seq", "next", "a", "--endpoints", server.address])).toMatchObject({
+    expect(await runInProcess(["seq", "next", "a", "--endpoints", server.address])).toMatchObject({
       code: 0,
       stdout: `${GRANTS}\n`,
     });
@@ -496,7 +498,7 @@ describe.concurrent("a directory that cannot be used", () => {
       onDisk(FOR_ONE, async (directory, disk) => {
         const first = await processes.serve(directory);
         expect(
-          await run(["seq", "next", "a", "-n", "3", "--endpoints", first.address]),
+          await runInProcess(["seq", "next", "a", "-n", "3", "--endpoints", first.address]),
         ).toMatchObject({ code: 0 });
         await first.stop();
         const before = contentsOf(directory);
@@ -507,7 +509,9 @@ describe.concurrent("a directory that cannot be used", () => {
         expect(contentsOf(directory)).toMatchObject(before);
         disk.grow();
         const again = await processes.serve(directory);
-        expect(await run(["seq", "next", "a", "--endpoints", again.address])).toMatchObject({
+        expect(
+          await runInProcess(["seq", "next", "a", "--endpoints", again.address]),
+        ).toMatchObject({
           code: 0,
           stdout: "3\n",
         });

@@ -178,7 +178,7 @@ describe("a cluster of one node", () => {
     ({ flags, endpoint } = await alone());
   });
   const next = (): Promise<Ended> =>
-    run(["seq", "next", "orders", "--endpoint", endpoint, "--timeout", "30s"]);
+    runInProcess(["seq", "next", "orders", "--endpoint", endpoint, "--timeout", "30s"]);
 
   test("serves where --tso-peers says, and continues at its second start with the same command line", async () => {
     const first = start(flags, ["--init"]);
@@ -253,7 +253,15 @@ describe("a cluster of one node", () => {
       const node = start(flags, ["--max-seq-count", limit]);
       await node.leading();
       const endpoint = own.slice("1=".length);
-      const asked = await run(["seq", "next", "b", "-n", `${count}`, "--endpoints", endpoint]);
+      const asked = await runInProcess([
+        "seq",
+        "next",
+        "b",
+        "-n",
+        `${count}`,
+        "--endpoints",
+        endpoint,
+      ]);
       expect(asked).toMatchObject({ code: 0 });
       return node.stop();
     };
@@ -335,7 +343,7 @@ test("--storage rocksdb also preserves the state across a kill", async () => {
   for (const value of ["0", "1"]) {
     const node = start({ ...flags, storage: "rocksdb" }, ["--init"]);
     await node.leading();
-    expect(await run(["seq", "next", "orders", "--endpoint", endpoint])).toMatchObject({
+    expect(await runInProcess(["seq", "next", "orders", "--endpoint", endpoint])).toMatchObject({
       code: 0,
       stdout: `${value}\n`,
     });

@@ -11,6 +11,7 @@ import { addressOf, serve } from "../../support/oracle/served.ts";
 import { NODES, type NodeNumber, OracleCluster } from "../../support/processes/oracle-cluster.ts";
 import { runInstead, unpackReleasedBuild } from "../../support/processes/released-build.ts";
 import { Processes } from "../../support/processes/server-process.ts";
+import { isNightly } from "../../support/seeds.ts";
 import { until } from "../../support/until.ts";
 import { AlteringProxy } from "../../support/wire/altering-proxy.ts";
 
@@ -94,37 +95,41 @@ describe("the second 0.1.0", () => {
     expect(await client.renewLease(token)).toMatchObject({ id: token });
   });
 
-  test("shares a cluster with this release, and a lease survives leaders of both", async () => {
-    const cluster = await resources.add(MixedCluster.start());
-    const one = await connect(cluster.endpoints);
-    const other = await connect(cluster.endpoints);
-    await cluster.elect("present");
-    expect(await one.getSeq("tenant", 1, { first: 1n })).toMatchObject({ start: 1n });
-    const holder = new Holder(one, "held", "fail");
-    const token = await holder.token;
-    const waiter = new Holder(other, "held", "wait");
+  test.runIf(isNightly)(
+    "shares a cluster with this release, and a lease survives leaders of both",
+    async () => {
+      const cluster = await resources.add(MixedCluster.start());
+      const one = await connect(cluster.endpoints);
+      const other = await connect(cluster.endpoints);
+      await cluster.elect("present");
+      expect(await one.getSeq("tenant", 1, { first: 1n })).toMatchObject({ start: 1n });
+      const holder = new Holder(one, "held", "fail");
+      const token = await holder.token;
+      const waiter = new Holder(other, "held", "wait");
 
-    await cluster.elect("released");
-    await expect(waiter.token).rejects.toMatchObject({ message: UNSUPPORTED.message });
-    await expectUnsupported(other, NEWER_CALLS);
-    expect(await other.getSeq("tenant")).toMatchObject({ start: 2n });
-    expect(await other.renewLease(token)).toMatchObject({ id: token });
+      await cluster.elect("released");
+      await expect(waiter.token).rejects.toMatchObject({ message: UNSUPPORTED.message });
+      await expectUnsupported(other, NEWER_CALLS);
+      expect(await other.getSeq("tenant")).toMatchObject({ start: 2n });
+      expect(await other.renewLease(token)).toMatchObject({ id: token });
 
-    await cluster.elect("present");
-    expect(await other.peekSeq(KEY)).toBeUndefined();
-    expect(await toArray(other.listLeases())).toMatchObject([{ id: token, isSuperseded: false }]);
-    await expect(takeToken(other, "held")).rejects.toMatchObject({ code: "TSO_LEASE_HELD" });
-    await one.getTs(); // A release has little time to find the leader.
-    await holder.release();
-    expect(await new Holder(other, "held", "wait").release()).toBeGreaterThan(token);
-    expect(await other.getSeq(KEY, 1, { first: 1n })).toMatchObject({ start: 1n });
-    expect(await other.getSeq("tenant", 1, { first: 1n })).toMatchObject({ start: 3n });
+      await cluster.elect("present");
+      expect(await other.peekSeq(KEY)).toBeUndefined();
+      expect(await toArray(other.listLeases())).toMatchObject([{ id: token, isSuperseded: false }]);
+      await expect(takeToken(other, "held")).rejects.toMatchObject({ code: "TSO_LEASE_HELD" });
+      await one.getTs(); // A release has little time to find the leader.
+      await holder.release();
+      expect(await new Holder(other, "held", "wait").release()).toBeGreaterThan(token);
+      expect(await other.getSeq(KEY, 1, { first: 1n })).toMatchObject({ start: 1n });
+      expect(await other.getSeq("tenant", 1, { first: 1n })).toMatchObject({ start: 3n });
 
-    // A follower that lacks a method does not redirect its callers.
-    for (const call of Object.values(NEWER_CALLS)) {
-      await call(await connect(cluster.olderEndpoints));
-    }
-  }, 240_000); // up to five restarts, each of which waits until all nodes are in step
+      // A follower that lacks a method does not redirect its callers.
+      for (const call of Object.values(NEWER_CALLS)) {
+        await call(await connect(cluster.olderEndpoints));
+      }
+    },
+    240_000,
+  ); // up to five restarts, each of which waits until all nodes are in step
 });
 
 /** A call that was retried until its deadline would have another code. */

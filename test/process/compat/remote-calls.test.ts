@@ -13,13 +13,16 @@ import {
   unpackReleasedBuild,
 } from "../../support/processes/released-build.ts";
 import { Processes } from "../../support/processes/server-process.ts";
+import { nightlyOnly } from "../../support/seeds.ts";
 
 const processes = new Processes();
 afterEach(() => processes.end());
 
 test.each([
-  { name: "0.3.0", release: "0.3.0", rollsBack: false },
-  { name: "0.7.0 and its rollback", release: "0.7.0", rollsBack: true },
+  ...nightlyOnly(
+    { name: "0.3.0", release: "0.3.0", rollsBack: false },
+    { name: "0.7.0 and its rollback", release: "0.7.0", rollsBack: true },
+  ),
   { name: `${PREVIOUS_RELEASE} and its rollback`, release: PREVIOUS_RELEASE, rollsBack: true },
 ] as const)(
   "clients of both releases call every node during an upgrade from $name",

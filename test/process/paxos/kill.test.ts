@@ -8,9 +8,10 @@ import {
   checkLinearizability,
   formatHistory,
 } from "../../../src/testing/checkers/linearizability.ts";
+import { isNightly } from "../../support/seeds.ts";
 import { MapCluster, MapLoad } from "./map-cluster.ts";
 
-const ROUNDS = Number(process.env["ROUNDS"] ?? 6);
+const ROUNDS = Number(process.env["ROUNDS"] ?? (isNightly ? 6 : 4));
 /** Successful operations between two faults. */
 const PER_ROUND = 240;
 const KEYS = Array.from({ length: 8 }, (_, index) => `key ${index}`);

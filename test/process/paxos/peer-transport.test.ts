@@ -30,6 +30,7 @@ import {
 } from "../../../src/paxos/transport/transport.ts";
 import { transportConformance } from "../../../src/testing/conformance/transport.ts";
 import { reservePort, reservePorts } from "../../support/processes/ports.ts";
+import { nightlyOnly } from "../../support/seeds.ts";
 import { readPem } from "../../support/tls-fixtures.ts";
 import { FaultProxy } from "../../support/wire/fault-proxy.ts";
 import {
@@ -59,14 +60,16 @@ const ON_GRPC_JS: Partial<GrpcPeerOptions> = {
 
 describe.each<[string, OptionsOf]>([
   ["over HTTP/2", () => ({})],
-  ["over HTTP/2 with TLS", () => ({ tls: tlsOf("server") })],
   ["over grpc-js", () => ON_GRPC_JS],
-  ["over grpc-js with TLS", () => ({ implementation: "grpc-js", tls: tlsOf("server") })],
   [
     "between grpc-js without credentials and HTTP/2",
     (index) => ({ implementation: index % 2 === 0 ? "grpc-js" : "builtin" }),
   ],
-  ["between grpc-js and HTTP/2", (index) => (index % 2 === 0 ? ON_GRPC_JS : {})],
+  ...nightlyOnly<[string, OptionsOf]>(
+    ["over HTTP/2 with TLS", () => ({ tls: tlsOf("server") })],
+    ["over grpc-js with TLS", () => ({ implementation: "grpc-js", tls: tlsOf("server") })],
+    ["between grpc-js and HTTP/2", (index) => (index % 2 === 0 ? ON_GRPC_JS : {})],
+  ),
 ])("%s", (_, optionsOf) => {
   for (const { name, run } of transportConformance(
     async () => new PeerNetwork(await reservePorts(20), optionsOf),

@@ -19,6 +19,7 @@ import { isPortOpen } from "../../../src/paxos/transport/outside.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";
+import { nightlyOnly } from "../../support/seeds.ts";
 import { readPem } from "../../support/tls-fixtures.ts";
 
 const processes = new Processes();
@@ -68,12 +69,14 @@ async function prepare(peerPort: Pick<NodeOptions, "peerTls" | "peerTransport"> 
   return { at, run, old, faults, own, other, peers, refusal, start, startFirst };
 }
 
-test.each(
-  PEER_TRANSPORTS.flatMap((peerTransport) => [
-    { peerTransport, security: "plaintext", peerTls: undefined },
-    { peerTransport, security: "TLS", peerTls: TLS },
-  ]),
-)(
+test.each([
+  { peerTransport: "builtin", security: "TLS", peerTls: TLS },
+  { peerTransport: "grpc-js", security: "plaintext", peerTls: undefined },
+  ...nightlyOnly(
+    { peerTransport: "builtin", security: "plaintext", peerTls: undefined },
+    { peerTransport: "grpc-js", security: "TLS", peerTls: TLS },
+  ),
+] as const)(
   "M10: a restored node yields to a running old node, over $peerTransport with $security",
   async ({ peerTransport, peerTls }) => {
     const { at, old, own, other, peers, refusal, start, startFirst } = await prepare({

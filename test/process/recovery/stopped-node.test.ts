@@ -10,6 +10,7 @@ import { unpack } from "../../support/disk/unpack.ts";
 import { machines } from "../../support/ledger-machines.ts";
 import { reservePort } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";
+import { nightlyOnly } from "../../support/seeds.ts";
 
 /** The first 0.1.0 has stored it. */
 const CLUSTER = fileURLToPath(
@@ -28,7 +29,7 @@ function contentsOf(directory: string): readonly string[] {
     .map((path) => `${path} ${readFileSync(path, "base64")}`);
 }
 
-test.each([1, 2, 3])(
+test.each([1, ...nightlyOnly(2, 3)])(
   "node %s shows its sequences, leases and high water, and the entry that they reflect",
   async (node) => {
     const root = processes.directory();

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { reservePorts } from "../../../support/processes/ports.ts";
 import { Processes, type Running } from "../../../support/processes/server-process.ts";
-import { isNightly } from "../../../support/seeds.ts";
+import { isNightly, nightlyOnly } from "../../../support/seeds.ts";
 
 const processes = new Processes();
 afterAll(() => processes.end());
@@ -88,7 +88,7 @@ async function physicalMs(place: Place): Promise<number> {
 
 test.each([
   ["serve file", "a weekend, a summer and a year", [0, 3, 100, 465], singleNode],
-  ["serve paxos", "a year", [0, 365], logNode],
+  ...nightlyOnly(["serve paxos", "a year", [0, 365], logNode]),
   ["cluster", "a year", [0, 365], cluster],
 ] as const)(
   "%s continues after %s, and after a sleep of three days",

@@ -16,6 +16,7 @@ import {
   type StartOptions,
 } from "../../../support/processes/server-process.ts";
 import { Stubs } from "../../../support/processes/stubs.ts";
+import { nightlyOnly } from "../../../support/seeds.ts";
 import { locatePem } from "../../../support/tls-fixtures.ts";
 
 const processes = new Processes();
@@ -74,7 +75,7 @@ describe.concurrent("how a server ends", () => {
 
   test.each([
     ["SIGTERM", "SIGTERM", 143],
-    ["SIGINT", "SIGINT", 130],
+    ...nightlyOnly(["SIGINT", "SIGINT", 130]),
     ["SIGTERM", "SIGINT", 130],
   ] as const)("%s, then %s: ends immediately", async (first, second, code) => {
     const { server, asked } = await busy();
@@ -306,9 +307,9 @@ describe.concurrent("the log", () => {
   });
 
   test.each([
-    { level: "debug", atStart: true, atFailure: true },
+    ...nightlyOnly({ level: "debug", atStart: true, atFailure: true }),
     { level: "info", atStart: true, atFailure: true },
-    { level: "warn", atStart: false, atFailure: true },
+    ...nightlyOnly({ level: "warn", atStart: false, atFailure: true }),
     { level: "error", atStart: false, atFailure: true },
     { level: "silent", atStart: false, atFailure: false },
   ])("$level", async ({ level, atStart, atFailure }) => {

@@ -48,7 +48,7 @@ afterAll(async () => {
 
 describe("of two processes that lock one directory concurrently", () => {
   // Each pair starts a process, so a test has few enough to end in time on a busy machine.
-  const pairs = 10;
+  const pairs = isNightly ? 10 : 4;
   const rounds = (how: How, count: number) =>
     Array.from({ length: count }, (_, round) => ({ how, round: round + 1 }));
   test.each([...rounds("lock", isNightly ? 20 : 1), ...rounds("driver", isNightly ? 2 : 1)])(

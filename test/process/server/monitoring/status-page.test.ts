@@ -18,6 +18,7 @@ import {
   peerStatus,
   serverReadings,
 } from "../../../support/readings.ts";
+import { nightlyOnly } from "../../../support/seeds.ts";
 import { StatusCluster } from "../../../support/status-cluster.ts";
 import { isMissing } from "../../../support/tools.ts";
 import { until } from "../../../support/until.ts";
@@ -64,8 +65,7 @@ describe.skipIf(isMissing("chromium"))("the status page", () => {
 
   test.each([
     [PHONE, "light"],
-    [PHONE, "dark"],
-    [1_280, "light"],
+    ...nightlyOnly([PHONE, "dark"], [1_280, "light"]),
     [1_280, "dark"],
   ] as const)("fits a screen of %i pixels, and can be read in %s", async (width, scheme) => {
     for (const [at, url] of [await leader(), await follower()].entries()) {

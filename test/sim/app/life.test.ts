@@ -8,7 +8,7 @@ import { type Action, simulateLife } from "../../support/life/simulation.ts";
 import { property } from "../../support/property.ts";
 import { isNightly, nightlyOnly, seedsUpTo } from "../../support/seeds.ts";
 
-test.each(seedsUpTo(12))(
+test.each(isNightly ? seedsUpTo(12) : [1])(
   "every operation that reports success agrees with the model, with seed %i",
   async (seed) => {
     await simulateLife(seed);

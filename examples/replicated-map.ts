@@ -28,7 +28,7 @@ type Request = { readonly key?: unknown; readonly value?: unknown } | null;
 /**
  * The replicated state. Every node applies the same commands in the same order, so all nodes have
  * the same map. A real application should give each command a type, and throw on a type that it
- * does not know: see `docs/guides/piggybacking.md`.
+ * does not know: see `docs/guides/state-machine.md`.
  */
 class MapMachine implements StateMachine {
   map = new SnapshotMap<string, string>();

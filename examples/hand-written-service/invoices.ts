@@ -1,4 +1,4 @@
-/** The ledger that docs/guides/piggybacking.md explains. */
+/** The ledger that docs/guides/state-machine.md explains. */
 import type { AppliedAt, RestoreSink, SnapshotView, StateMachine } from "tsoracle";
 import { blockStarts, SnapshotMap } from "tsoracle";
 

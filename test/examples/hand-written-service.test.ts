@@ -103,13 +103,13 @@ afterEach(() => processes.end());
 
 test("a plain replacement is refused, and an interrupted copy renumbers no order", async () => {
   const project = new SampleProject(processes);
-  project.write("invoices.mts", readSample("guides/piggybacking", "// invoices.mts"));
+  project.write("invoices.mts", readSample("guides/state-machine", "// invoices.mts"));
   project.write("replacement.mts", readSample(GUIDE, "// replacement.mts"));
   expect(await project.run(REPLACEMENT)).toBe("replaced");
 });
 
 test("the minimal service has the ledger that the manual explains", () => {
-  const shown = readSample("guides/piggybacking", "// invoices.mts");
+  const shown = readSample("guides/state-machine", "// invoices.mts");
   // The linter allows no empty block in an example.
   const linted = shown.replaceAll("discard() {}", "discard: () => undefined");
   expect(LEDGER).toContain(linted.slice(linted.indexOf("import ")));

@@ -8,7 +8,7 @@ import { Processes } from "../support/processes/server-process.ts";
 /** Each `source` imports `simulateMachine`, and defines its `options` and `validate(body)`. */
 const MACHINES = [
   {
-    page: "docs/guides/piggybacking.md",
+    page: "docs/guides/state-machine.md",
     valid: [
       { type: "invoice", orderId: "a", cents: 5 },
       { type: "pay", orderId: "a" },
@@ -79,7 +79,7 @@ test("every hand-written machine of the manual is simulated", () => {
 test.each(MACHINES)("the machine of $page withstands faulty fields", async ({ source, valid }) => {
   const project = new SampleProject(processes);
   for (const file of ["invoices.mts", "requests.mts"]) {
-    project.write(file, readSample("guides/piggybacking", `// ${file}`));
+    project.write(file, readSample("guides/state-machine", `// ${file}`));
   }
   const requests = JSON.stringify([valid, listMalformedRequests(...valid)]);
   expect(await project.run(source + SIMULATION, [requests])).toBe("passed");

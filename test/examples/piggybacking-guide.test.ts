@@ -1,4 +1,4 @@
-/** Follows docs/guides/piggybacking.md on three processes, with the page's modules and commands. */
+/** Follows docs/guides/state-machine.md on three processes, with the page's modules and commands. */
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
@@ -7,7 +7,7 @@ import { edit, readSample, SampleProject } from "../support/processes/sample-pro
 import { COMMAND, Processes, type Running } from "../support/processes/server-process.ts";
 import { until } from "../support/until.ts";
 
-const GUIDE = "guides/piggybacking";
+const GUIDE = "guides/state-machine";
 const SERVICE = readSample(GUIDE, "// service.mts");
 const COMMANDS = findCommands(readFile(`docs/${GUIDE}.md`).replace(/\\\n */g, ""));
 const ENDPOINTS = edit(findCommand("export TSORACLE_ENDPOINTS"), /.*=/, "");

@@ -7,7 +7,7 @@ import { findSamples, ROOT, readFile } from "../support/manual.ts";
 import { Processes } from "../support/processes/server-process.ts";
 import { nightlyOnly } from "../support/seeds.ts";
 
-const LEDGER = findSample("docs/guides/piggybacking.md", "// invoices.mts");
+const LEDGER = findSample("docs/guides/state-machine.md", "// invoices.mts");
 const SIMULATION = findSample("docs/guides/simulation.md", "./invoices.mjs");
 const RUNS = "numRuns: 20,";
 const RETRY = "if (existing !== undefined) return encode(existing);";

@@ -13,14 +13,17 @@ export interface ClockFlags {
 export function maxClockJump(): Option {
   return option(
     "--max-clock-jump <time>",
-    "refuse to serve if the clock is more than this far ahead of the last reserved timestamp; a jump of more than a day is logged as a warning",
+    "exit if the clock is more than this far ahead of the last reserved timestamp, from 1s to 36500d; a jump of more than a day is logged as a warning",
   )
     .argParser(parseDurationBetween("1s", "36500d"))
     .default(CLOCK_JUMP_MS, "3650d");
 }
 
 export function acceptClockJump(): Option {
-  return new Option("--accept-clock-jump", "accept a clock jump of any size, for this start only");
+  return new Option(
+    "--accept-clock-jump",
+    "accept a clock jump of any size until the server has led once. Warning: timestamps never go back, so check the clock first, and do not leave this option set",
+  );
 }
 
 /** Returns the arguments that forward these flags to `serve`. */

@@ -5,9 +5,10 @@ import { option } from "./config.ts";
 import { formatDuration, parseDurationBetween } from "./values.ts";
 
 export function electionTimeout(): Option {
-  const { from, through } = ELECTION_TIMEOUT_MS_RANGE;
+  const from = formatDuration(ELECTION_TIMEOUT_MS_RANGE.from);
+  const through = formatDuration(ELECTION_TIMEOUT_MS_RANGE.through);
   return option(
     "--election-timeout <time>",
-    "a node starts an election when its leader has been silent for this long; the other timeouts between nodes are derived from it (default: 1s)",
-  ).argParser(parseDurationBetween(formatDuration(from), formatDuration(through)));
+    `a node starts an election when its leader has been silent for this long, from ${from} to ${through}. The other timeouts between nodes are derived from it, and nodes may have different values (default: 1s)`,
+  ).argParser(parseDurationBetween(from, through));
 }

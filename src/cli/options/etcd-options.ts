@@ -57,7 +57,12 @@ export function addEtcdOptions(
     .addOption(
       option("--etcd-ca <file>", "PEM CA certificates for verifying etcd; enables TLS to etcd"),
     )
-    .addOption(option("--etcd-cert <file>", "PEM client certificate, if etcd requires one"))
+    .addOption(
+      option(
+        "--etcd-cert <file>",
+        "PEM client certificate, if etcd requires one; enables TLS to etcd",
+      ),
+    )
     .addOption(option("--etcd-key <file>", "PEM private key for --etcd-cert"));
 }
 

@@ -26,18 +26,21 @@ export function addPostgresOptions(
   return command
     .addOption(url)
     .addOption(
-      option("--postgres-schema <name>", "schema of the oracle's tables").default("tsoracle"),
+      option(
+        "--postgres-schema <name>",
+        "schema of the oracle's tables; each oracle needs a separate one",
+      ).default("tsoracle"),
     )
     .addOption(
       option(
         "--postgres-password-file <file>",
-        "file that contains the password; read again for each connection",
+        "file that contains the password; read again for each connection. Other users of the machine can see a password in --postgres-url",
       ),
     )
     .addOption(
       option(
         "--postgres-allow-unsafe-settings",
-        "accept fsync = off and unlogged tables; only for a database that is durable by other means",
+        "accept fsync = off and unlogged tables. Warning: a crash then loses acknowledged writes, unless the database is durable by other means",
       ),
     );
 }

@@ -27,7 +27,7 @@ export function addServe(program: Command): void {
     .addOption(
       option(
         "--require-data",
-        "refuse to start if the directory contains no data, instead of starting from zero",
+        "refuse to start if the directory contains no data. Set it in production after the first start. Warning: without it, a wrong path or a missing mount restarts every sequence at 0",
       ),
     );
   const listen = option(

@@ -3,7 +3,7 @@
  * this project, compared with Rust tsoracle, etcd and PostgreSQL. Prints JSON lines, and then the
  * tables on stderr. `bench/README.md` explains the rows and the prerequisites.
  *
- *     npm run bench -- table --write > results.jsonl      # also writes the page and its charts
+ *     npm run bench -- table --write > results.jsonl      # also writes the page and the README
  *     npm run bench -- table --skip single --skip cluster --write
  *     npm run bench -- table --only cluster-seq --rounds 9
  *     npm run bench -- table --only latency
@@ -22,6 +22,7 @@ import { describeMachine, ROUND_SECONDS, type Settings, select } from "../suppor
 import { buildRustPrograms, requireTools } from "../support/rust/programs.ts";
 import { drawChart } from "../support/table/chart.ts";
 import { FAILOVER_ROWS, HANDOVER_ROW } from "../support/table/failover-rows.ts";
+import { writeHeadlines } from "../support/table/headlines.ts";
 import { drawLatencyChart } from "../support/table/latency-chart.ts";
 import { LATENCY_ROWS, SNAPSHOT_ROW } from "../support/table/latency-rows.ts";
 import type { Task } from "../support/table/measure.ts";
@@ -32,6 +33,7 @@ import { WARM_UP_CALLS } from "../support/warm-up.ts";
 
 const MEASURE = fileURLToPath(new URL("../support/table/measure.ts", import.meta.url));
 const PAGE = new URL("../../docs/reference/benchmarks.md", import.meta.url);
+const README = new URL("../../README.md", import.meta.url);
 const IMAGES = new URL("../../docs/images/", import.meta.url);
 /** In the order in which they are measured. */
 const ALL = [...ROWS, ...LATENCY_ROWS, SNAPSHOT_ROW, ...FAILOVER_ROWS, HANDOVER_ROW];
@@ -98,6 +100,7 @@ for (const section of SECTIONS) {
 if (flags.write) {
   const { page, kept } = writeSections(readFileSync(PAGE, "utf8"), complete, lines);
   writeFileSync(PAGE, page);
+  writeFileSync(README, writeHeadlines(readFileSync(README, "utf8"), page));
   writeFileSync(new URL("benchmarks.svg", IMAGES), drawChart(page));
   writeFileSync(new URL("latency.svg", IMAGES), drawLatencyChart(page));
   for (const { name, reason } of kept) console.error(`the table ${name} is unchanged: ${reason}`);

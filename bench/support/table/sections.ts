@@ -158,7 +158,7 @@ function formatLink(page: string, name: string): string {
   return `[${heading}](#${heading.toLowerCase().replaceAll(" ", "-")})`;
 }
 
-function writeTable(page: string, name: string, table: string): string {
+export function writeTable(page: string, name: string, table: string): string {
   const { from, before } = locate(page, name);
   return `${page.slice(0, from)}\n\n${table}\n\n${page.slice(before)}`;
 }
@@ -167,7 +167,7 @@ function locate(page: string, name: string): { readonly from: number; readonly b
   const start = `<!-- ${name}:start -->`;
   const end = `<!-- ${name}:end -->`;
   if (!page.includes(start) || !page.includes(end)) {
-    throw new Error(`the benchmark page lacks the markers ${start} and ${end}`);
+    throw new Error(`the page lacks the markers ${start} and ${end}`);
   }
   return { from: page.indexOf(start) + start.length, before: page.indexOf(end) };
 }

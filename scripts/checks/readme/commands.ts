@@ -17,13 +17,13 @@ const readme = readFile("README.md");
 export const CHECKS: ReadonlyMap<string, Check> = new Map<string, Check>([
   ["npm install && npm run demo", checkDemo],
   ["npm test", checkTests],
+  ["npx tsx ledger.mts --init", checkLedger],
+  ["npx tsx ledger.mts", checkLedger],
+  ["npx tsx examples/paxos-piggyback.ts", checkPiggyback],
   ["npx tsx examples/own-log.ts", checkOwnLog],
   ["npm run cluster", (clone, command) => checkServer(clone, command, /--endpoints (\S+)\n/)],
   ["npm run properties", checkProperties],
   ["npm start", (clone, command) => checkServer(clone, command, /serving on (\S+)\n/)],
-  ["npx tsx ledger.mts --init", checkLedger],
-  ["npx tsx ledger.mts", checkLedger],
-  ["npx tsx examples/paxos-piggyback.ts", checkPiggyback],
 ]);
 
 function checkDemo(clone: string, command: string): void {
@@ -72,7 +72,7 @@ function checkLedger(clone: string, command: string): void {
   const [sample] = findSamples(readme);
   assert(sample?.output, "the README has a program and its output");
   writeFileSync(join(clone, "ledger.mts"), sample.source);
-  const mask = (text: string): string => text.replace(/\d{4}-\S+Z/g, "DATE").trimEnd();
+  const mask = (text: string): string => text.replace(/\d{18,}n/g, "TIMESTAMP").trimEnd();
   assert.equal(mask(runInShell(clone, command)), mask(sample.output));
 }
 

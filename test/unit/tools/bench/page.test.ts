@@ -2,6 +2,7 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { drawChart } from "../../../../bench/support/table/chart.ts";
+import { writeHeadlines } from "../../../../bench/support/table/headlines.ts";
 import { drawLatencyChart } from "../../../../bench/support/table/latency-chart.ts";
 import { LATENCY_ROWS } from "../../../../bench/support/table/latency-rows.ts";
 import { type Line, NOT_MEASURED } from "../../../../bench/support/table/results.ts";
@@ -33,6 +34,11 @@ function createRun(rows: typeof ROWS, { seconds = 2, warmUp = 20_000 } = {}): Li
 test("the charts show the figures of the page", () => {
   expect(read("images/benchmarks.svg")).toBe(drawChart(PAGE));
   expect(read("images/latency.svg")).toBe(drawLatencyChart(PAGE));
+});
+
+test("the README shows the figures of the page", () => {
+  const readme = read("../README.md");
+  expect(readme).toBe(writeHeadlines(readme, PAGE));
 });
 
 test.each(SECTIONS)("the table $name has the columns and rows that are measured", (section) => {

@@ -7,21 +7,23 @@ const read = (path) => readFileSync(new URL(`../pages/${path}`, import.meta.url)
 
 /** The sidebar repeats the sections and links of the index, so there is only one list of pages. */
 function readSections() {
-  const [, ...sections] = read("docs/README.md").split(/^## /m);
-  return sections.map((section) => ({
-    text: section.split("\n")[0],
-    // Only the paths, which are the numbered lists, are open.
-    collapsed: !/^1\. /m.test(section),
-    items: findListedPages(section, "/docs"),
-  }));
+  const [, ...sections] = read("docs/README.md").split(/^#{2,3} /m);
+  return sections
+    .map((section) => ({
+      text: section.split("\n")[0],
+      // Only the core, whose lists are numbered, is open.
+      collapsed: !/^1\. /m.test(section),
+      items: findListedPages(section),
+    }))
+    .filter(({ items }) => items.length > 0);
 }
 
 /** Returns the link with which each list item begins. */
-function findListedPages(markdown, folder) {
+function findListedPages(markdown) {
   const links = markdown.matchAll(/^ *(?:-|\d+\.) \[(.+?)\]\((.+?)\.md(#.+?)?\)/gm);
   return [...links].map(([, text, path, anchor = ""]) => ({
     text,
-    link: join(folder, path).replace(/README$/, "") + anchor,
+    link: join("/docs", path).replace(/README$/, "") + anchor,
   }));
 }
 
@@ -61,7 +63,6 @@ export default defineConfig({
     ],
     sidebar: {
       "/api/": readEntryPoints(),
-      "/docs/internals/": findListedPages(read("docs/internals/README.md"), "/docs/internals"),
       "/": readSections(),
     },
   },

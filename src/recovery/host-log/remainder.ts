@@ -60,6 +60,7 @@ function showsLaterState(record: LogRecord, state: Progress, isContinued: boolea
 /**
  * Whether the state's leader had finished with a record, which is where its original could be. The
  * leader's last record proves nothing, because it may have appended that again after the loss.
+ * An earlier leader's records give no bound, because they could also have been written after it.
  */
 function precedesLoss(record: LogRecord, position: number, { leader }: Progress): boolean {
   if (record.writer !== leader?.writer || record.serial >= leader.serial) return false;

@@ -3,6 +3,9 @@
  * that the data cannot be loaded as intended. A *flaw* means that it can be loaded, but only in
  * part, or that the other side will reject it: a flaw is a warning at the start, and a reason to
  * refuse a renewal.
+ *
+ * A peer certificate's host is not checked here if a program passes its contents, and the files for
+ * PostgreSQL are not checked in advance.
  */
 
 import type { KeyObject, X509Certificate } from "node:crypto";

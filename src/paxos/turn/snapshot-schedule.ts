@@ -1,4 +1,10 @@
-/** Decides when a snapshot is worth its cost (rule S4). Work is in the unit of `WorkEstimate`. */
+/**
+ * Decides when a snapshot is worth its cost (rule S4). Work is in the unit of `WorkEstimate`.
+ *
+ * In a defined machine, a write to a table, an index or the feed is one unit, and a call is two. For
+ * example, a command that writes two rows, one index entry and one feed item is six units. With the
+ * default `snapshotEntries`, a small state is therefore saved after about 67,000 such commands.
+ */
 import type { StateMachine, WorkEstimate } from "../../log.ts";
 import type { CoreOptions } from "../core/model/options.ts";
 import { SNAPSHOT_BYTES_PER_LOG_BYTE } from "../core/snapshots.ts";

@@ -1,6 +1,11 @@
 /**
  * Warnings about options and values that the library ignores. JavaScript callers have no compiler to
  * report a misspelled name, and an error would break programs that pass larger objects on purpose.
+ *
+ * Some calls throw instead, because ignoring an option there could harm data: `postgresTable`, an
+ * application's `connect`, `defineMachine`, `table` and its ranges, `startNode`, `start` of
+ * `embedMachines`, `consume`, `PaxosNode.start` and its transport, `revert`, `correct`,
+ * `restoreBackup` and `recoverHostLog`.
  */
 
 import { warnOnce } from "./warn-once.ts";

@@ -313,7 +313,7 @@ export interface SnapshotChunkMessage {
   readonly type: "snapshot-chunk";
   readonly snapshot: string;
   readonly position: number;
-  /** Undefined if the sender no longer has this snapshot. */
+  /** Undefined if this snapshot is deleted or damaged (rules S1 and S5). */
   readonly bytes?: Uint8Array | undefined;
   /** The CRC-32 of `bytes`. */
   readonly crc: number;

@@ -195,7 +195,7 @@ const DEFAULTS = {
 
 /**
  * The timeouts and limits of the protocol. Options ending in `Ticks` are in units of `tickMs`.
- * `docs/reference/replicated-log.md` lists the constraints between them.
+ * `PaxosNodeOptions.core` lists the constraints between them.
  * @interface
  */
 export type CoreOptions = { readonly [Name in keyof typeof DEFAULTS]: number };

@@ -1,4 +1,4 @@
-/** Follows the guides to `embedMachines`, with the programs on their pages. */
+/** Follows the guides to `embedMachines`, with their samples and the example service. */
 import assert from "node:assert/strict";
 import { EventEmitter } from "node:events";
 import { afterEach, expect, onTestFinished, test } from "vitest";
@@ -23,15 +23,23 @@ import { isMissing } from "../support/tools.ts";
 import { until } from "../support/until.ts";
 
 const GUIDE = "guides/your-own-log";
-const OPERATIONS = "operations/own-log-recovery";
-const MACHINE = readSample(GUIDE, "// billing.mts");
-const SERVICE = readSample(GUIDE, "createServer");
-const BACKUP = readSample(GUIDE, "log.backup()");
-const RECOVERY = readSample(OPERATIONS, "recoverHostLog");
-const PUT_BACK = readSample(OPERATIONS, "putBack");
+const EXAMPLE = "examples/own-log-service";
+const EXERCISES = readFile(`${EXAMPLE}/README.md`);
+const MACHINE = readFile(`${EXAMPLE}/billing.mts`);
+const SETTINGS = readFile(`${EXAMPLE}/settings.mts`);
+const SERVICE = readFile(`${EXAMPLE}/service.mts`);
+const BACKUP = readFile(`${EXAMPLE}/backup.mts`);
+const SAVE_SNAPSHOT = readFile(`${EXAMPLE}/save-snapshot.mts`);
+const RECOVERY = readFile(`${EXAMPLE}/recover.mts`);
+const PUT_BACK = readFile(`${EXAMPLE}/put-back.mts`);
 
 const processes = new Processes();
 afterEach(() => processes.end());
+
+test("the guide shows the example's machine and its start", () => {
+  expect(MACHINE).toContain(edit(readSample(GUIDE, "// billing.mts"), /^.*\n/, ""));
+  expect(SERVICE).toContain(readFragment(GUIDE, "await openHostLog"));
+});
 
 test.skipIf(isMissing("postgres"))("invoices survive a kill, an edit and a lost log", async () => {
   const { project, start, request, loseLog, putBack } = await prepareTrial();
@@ -46,7 +54,9 @@ test.skipIf(isMissing("postgres"))("invoices survive a kill, an edit and a lost 
   expect(await request(2, "/invoices/order-2")).toBe("2");
   await expect.poll(() => second.stdout).toContain("published invoice 2 for order-2");
 
-  project.write("billing.mts", edit(MACHINE, /issue\(.*/, `$&${readFragment(GUIDE, "tx.refuse")}`));
+  const [, rule] = /```ts\n([^`]+)```/.exec(EXERCISES) ?? [];
+  assert(rule, "the example's README has a rule to deploy");
+  project.write("billing.mts", edit(MACHINE, /issue\(.*/, `$&${rule}`));
   first = await start(1, SERVICE);
   expect(await second.stop()).toMatchObject({ code: 0 });
   expect(await request(1, "/invoices/order-1")).toBe("1");
@@ -160,7 +170,7 @@ test.skipIf(isMissing("postgres"))("a monitored node recovers from its snapshot"
   expect((await fetch(await project.localize("http://127.0.0.1:9001/metrics"))).status).toBe(200);
   expect(await node.stop()).toMatchObject({ code: 0 });
 
-  await project.run(readSample(OPERATIONS, "loadSnapshot"));
+  await project.run(SAVE_SNAPSHOT);
   await loseLog();
   await project.run(RECOVERY, ["newest.snapshot", "2"]);
   await start(1, SERVICE);
@@ -177,7 +187,7 @@ test.skipIf(isMissing("postgres"))("a running node saves the only copy of the st
 
   await postgres.sql(LOG_SCHEMA);
   expect(await node.ended).toMatchObject({ code: 1 });
-  await project.run(readSample(OPERATIONS, "loadSnapshot"));
+  await project.run(SAVE_SNAPSHOT);
   await loseLog();
   await project.run(RECOVERY, ["newest.snapshot", "3"]);
   await start(1, SERVICE);
@@ -238,8 +248,7 @@ async function prepareTrial() {
   const postgres = await PostgresServer.start();
   onTestFinished(() => postgres.close());
   await postgres.sql(LOG_SCHEMA);
-  let settings = readSample(GUIDE, "// settings.mts");
-  settings = edit(settings, /postgres:\/\/[^"]+/, postgres.url);
+  let settings = edit(SETTINGS, /postgres:\/\/[^"]+/, postgres.url);
   settings = edit(settings, /8000 \+ node/, "Number(process.env.PORT)");
   project.write("settings.mts", settings);
   project.write("billing.mts", MACHINE);
@@ -263,8 +272,8 @@ async function prepareTrial() {
   }
 
   async function loseLog(): Promise<void> {
-    const [, statements] = /```sql\n([^`]+)```/.exec(readFile(`docs/${OPERATIONS}.md`)) ?? [];
-    assert(statements, "the guide has the SQL of its rehearsal");
+    const [, statements] = /```sql\n([^`]+)```/.exec(EXERCISES) ?? [];
+    assert(statements, "the example's README has the SQL of its rehearsal");
     await postgres.sql(statements);
     useSnapshots("snapshots_2");
   }
@@ -283,11 +292,9 @@ async function prepareTrial() {
 
 /** Returns the service after the edit that makes it publish every invoice again. */
 function renamePublisher(): string {
-  const step = /change the name to `(.+?)`, and add `(.+?)`/.exec(
-    readFile(`docs/${OPERATIONS}.md`),
-  );
+  const step = /change the name to `(.+?)`, and add `(.+?)`/.exec(EXERCISES);
   const [, name, option] = step ?? [];
-  assert(name && option, "the guide says how to rename the publisher");
+  assert(name && option, "the example's README says how to rename the publisher");
   return edit(edit(SERVICE, /"publisher"/, name), /async rebuild/, `${option} $&`);
 }
 

@@ -40,6 +40,10 @@ export class HostLogElection {
     return { role: "follower", leader: { node: leader.node as NodeId, epoch: current } };
   }
 
+  /**
+   * Counting from the sending keeps the lease from lapsing while appends take less than half the
+   * timeout.
+   */
   get needsHeartbeat(): boolean {
     const { options, world } = this.#context;
     const intervalMs = options.electionTimeoutMs / HEARTBEATS_PER_TIMEOUT;

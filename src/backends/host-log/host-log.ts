@@ -36,7 +36,12 @@ export interface HostLog extends ReplicatedLog, AsyncDisposable {
    * @throws as `barrier`
    */
   backup(): Promise<Uint8Array>;
-  /** Returns this node's role and the backend's current failures, for a server's `logStatus`. */
+  /**
+   * Returns this node's role and the backend's current failures, for a server's `logStatus`. A
+   * failing append, read, snapshot or trim is the finding `log-problem` until it works again. A
+   * failed snapshot or trim is repeated every 30 seconds. If positions can have gaps, as on
+   * PostgreSQL, the columns `DECIDED`, `APPLIED` and `LAG` of `tsoracle status` are always 0.
+   */
   status(): LogStatus;
   /** Stops immediately. Proposals in flight are `unknown`. It is safe to call this twice. */
   close(): Promise<void>;

@@ -66,6 +66,10 @@ const codec = createCodec(
   }),
 );
 
+/**
+ * Returns `PREFIX`, the big-endian CRC-32 of the rest, and this MessagePack value:
+ * `[1, [writer, serial, [position, digest, epoch], [type, fields]]]`.
+ */
 export function encodeRecord(value: LogRecord): Uint8Array {
   const encoded = codec.encode(value);
   const entry = Buffer.concat([PREFIX, new Uint8Array(4), encoded]);
@@ -82,7 +86,8 @@ export const STOP_EPOCH = Number.MAX_SAFE_INTEGER;
  * - `seal`: begins the generation of its writer, and stops the nodes of earlier ones.
  * - `alarm`: stops the nodes of its generation, because the log has lost entries.
  *
- * @param position for an alarm, the position through which its writer had applied the log
+ * @param position for an alarm, the position through which its writer had applied the log. An
+ * alarm of release 0.5.0 has the position 0.
  */
 export function encodeMarker(
   kind: "bookmark" | "seal" | "alarm",

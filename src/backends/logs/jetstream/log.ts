@@ -9,6 +9,11 @@ import { SnapshotBucket } from "./snapshots.ts";
 /**
  * Opens an existing stream and bucket as the `backend` of `openHostLog`. Call `close()` after you
  * have closed the log. A write that fails may still take effect, which `openHostLog` allows for.
+ *
+ * A node replaces its temporary consumer after every interruption. That needs the cluster's
+ * metadata leader, whose election can therefore pause a node although the stream accepts messages.
+ * While a node replays messages of about 1 MB, a server can disconnect it as a slow consumer, and
+ * it then reconnects and continues.
  * @throws OracleError TSO_INVALID_OPTION if the client, the stream or the bucket is missing, or if a
  * setting can lose an entry. Throws an error of the client if JetStream cannot be reached.
  * @category Start here

@@ -326,22 +326,22 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("on a PostgreSQL table", () 
       expect(await dump(schema)).toBe(before);
     });
 
-    test.each(["your-own-log", "postgres-log"])(
-      "begins a new series next to a trial, with the names that %s shows",
-      async (page) => {
-        const { schema, open } = await createTables();
-        const trial = await startNode(await open(), true);
-        expect(await trial.issue("trial")).toBe(1n);
-        await trial.app.close();
+    test.each([
+      ["the example service", readFile("examples/own-log-service/settings.mts")],
+      ["the guide", readSample("guides/postgres-log", "const backend")],
+    ])("begins a new series next to a trial, with the names that %s shows", async (_, source) => {
+      const { schema, open } = await createTables();
+      const trial = await startNode(await open(), true);
+      expect(await trial.issue("trial")).toBe(1n);
+      await trial.app.close();
 
-        const renamed = LOG_SCHEMA.replace(/events|snapshots/g, "real_$&");
-        await server.paste(`SET search_path = ${schema}; ${renamed}`);
-        const shown = readSample(`guides/${page}`, "const backend").matchAll(/(\w+): "(\w+)"/g);
-        const names = Array.from(shown, ([, option, name]) => [option, `real_${name}`]);
-        const production = await startNode(await open(Object.fromEntries(names)), true);
-        expect(await production.issue("real")).toBe(1n);
-      },
-    );
+      const renamed = LOG_SCHEMA.replace(/events|snapshots/g, "real_$&");
+      await server.paste(`SET search_path = ${schema}; ${renamed}`);
+      const shown = source.matchAll(/(\w+): "(\w+)"/g);
+      const names = Array.from(shown, ([, option, name]) => [option, `real_${name}`]);
+      const production = await startNode(await open(Object.fromEntries(names)), true);
+      expect(await production.issue("real")).toBe(1n);
+    });
   });
 
   test("wrong tables, and a missing trigger, are refused", async () => {

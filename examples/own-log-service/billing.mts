@@ -1,0 +1,19 @@
+/** The machine, which gives each order one invoice number. */
+import { defineMachine, table } from "tsoracle/app";
+
+export const ledger = defineMachine({
+  state: {
+    invoices: table<string, { number: bigint }>().indexed({
+      byNumber: { fields: ["number"], unique: true },
+    }),
+  },
+  feed: { retentionBytes: 64_000_000 },
+  commands: {
+    issue({ invoices }, order: string, tx) {
+      if (!invoices.has(order)) {
+        invoices.set(order, { number: tx.nextNumber("invoices", { first: 1n }) });
+      }
+      return invoices.get(order)?.number;
+    },
+  },
+});

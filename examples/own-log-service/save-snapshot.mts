@@ -1,0 +1,12 @@
+/**
+ * Saves the newest snapshot of the storage in settings.mts as the file `newest.snapshot`.
+ *
+ *     npx tsx save-snapshot.mts
+ */
+import { writeFile } from "node:fs/promises";
+import { backend } from "./settings.mts";
+
+const snapshot = await backend.loadSnapshot();
+if (snapshot === undefined) throw new Error("this storage has no snapshot");
+await writeFile("newest.snapshot", snapshot, { flag: "wx" });
+await backend.close();

@@ -4,7 +4,43 @@
 # the image's variables, which have the same names as in the Rust tsoracle image.
 #
 # Arguments that do not start with a dash run as a separate command, as in `docker run IMAGE status`.
-# `health-check ARGUMENTS` checks the server that was started with those arguments.
+# `health-check ARGUMENTS` checks the server that was started with those arguments. It requests
+# /readyz, or only connects to the client port if metrics are disabled. It does not work with port 0.
+#
+# The image's variables, with their defaults:
+#
+#   DRIVER=file          file, postgres or paxos, for which openraft is an alias.
+#   DATA_DIR=/data       The data directory. TSORACLE_STATE_DIR and TSORACLE_DATA_DIR override it. If
+#                        both are set, a single server uses the first, and a cluster node the second.
+#   REQUIRE_DATA=false   true passes --require-data, with any driver. Set it after the first start.
+#   TSO_PORT=50551       The client port.
+#   METRICS_LISTEN=0.0.0.0:9551
+#                        The address for metrics and health checks.
+#   NO_METRICS=false     true disables the metrics port.
+#   TLS_DIR              A directory with tls.crt, tls.key and ca.crt. Enables TLS on the client and
+#                        peer ports.
+#   CLIENT_MTLS=false    true requires client certificates.
+#   CLIENT_CA_FILE       With CLIENT_MTLS, a CA that only the client port trusts, in addition to
+#                        ca.crt.
+#   MEMORY_LIMIT_MIB     The container's memory limit, at least 512. The heap gets three quarters of
+#                        it, but leaves at least 256 MiB, unless NODE_OPTIONS sets a size.
+#   WINDOW_AHEAD=3s, FAILOVER_ADVANCE=1s, LOG_LEVEL=info
+#                        The corresponding server options.
+#
+# The Helm chart sets these variables for cluster nodes:
+#
+#   REPLICAS             Required. The number of founding nodes. A founder's ID is its ordinal plus 1,
+#                        and higher ordinals join as learners.
+#   STATEFULSET_NAME, PEER_SERVICE, POD_NAMESPACE, CLUSTER_DOMAIN=cluster.local
+#                        The first three are required. A node's host name is
+#                        STATEFULSET_NAME-ORDINAL.PEER_SERVICE.POD_NAMESPACE.svc.CLUSTER_DOMAIN.
+#   POD_NAME             This node's name, which must end in its ordinal, as in tsoracle-0. The
+#                        default is the host name.
+#   PEER_PORT=51001      The peer port. The nodes' addresses are built from it and TSO_PORT.
+#   ALLOW_INSECURE_PEER=false
+#                        true allows a peer port without TLS. Anyone who can reach that port can
+#                        then impersonate a node.
+#   ADMIN_PORT           Serves tsoracle.admin.v1 on this port of the loopback interface.
 set -eu
 
 NL='

@@ -16,7 +16,8 @@ shrinkTo: 0
 
 # + For the `postgres` driver.
 postgres:
-  # A Secret with the URL of the database, including the password, in the key `secretKey`.
+  # A Secret with the URL of the database, including the password, in the key `secretKey`. Restart
+  # the pods after you change it.
   secretName: ""
   secretKey: url
   # A Secret whose ca.crt is the CA of the database. Sets sslmode=verify-full unless the URL has one.
@@ -61,6 +62,8 @@ tls:
   enabled: false
   # A Secret with tls.crt, tls.key and ca.crt, such as one from cert-manager. The certificate must
   # be valid for *.RELEASE-peer.NAMESPACE.svc.cluster.local. Renewals do not need a restart.
+  # With cert-manager, request the usages `server auth` and `client auth`, and include the root CA
+  # in ca.crt.
   secretName: ""
   # Requires client certificates. Needs tls.enabled.
   clientMtls: false
@@ -72,6 +75,12 @@ tls:
 
 access:
   # + A Secret with the access rules in access.json. Changes do not need a restart.
+  #
+  # Commands inside the pods need a user too. With tls.clientMtls, they present the node certificate:
+  #   "nodes": {
+  #     "certificates": ["RELEASE.NAMESPACE.svc.cluster.local"], "admin": true, "forward": true
+  #   }
+  # Otherwise, give that user a token, and set TSORACLE_TOKEN in extraEnv with a secretKeyRef.
   secretName: ""
 
 networkPolicy:
@@ -97,7 +106,8 @@ server:
 
 persistence:
   # 2Gi is enough for a node with the default limits. An upgrade does not resize volumes: it prints
-  # the command that does. The storage class cannot be changed.
+  # the command that does, which you must repeat for every later volume. The API server refuses a
+  # new size from `helm template`. The storage class cannot be changed.
   size: 2Gi
   storageClassName: ""
 
@@ -110,6 +120,7 @@ resources:
     cpu: 250m
     memory: 256Mi
 
+# The pods meet the `restricted` Pod Security Standard.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 10001
@@ -122,9 +133,13 @@ podSecurityContext:
 # All of the following values exist only in this chart.
 
 # With `OnDelete`, an upgrade stops no pod, and a pod gets the new settings when you delete it.
+# A rolling update ignores the disruption budget, so `helm upgrade` refuses to stop a ready pod while
+# another is down. It needs the right to read pods for this.
 updateStrategy: RollingUpdate
 # Makes the API server protect the quorum, also against `helm rollback` and tools that use
-# `helm template`. Needs Kubernetes 1.30, and the right to create cluster-wide objects.
+# `helm template`. Needs Kubernetes 1.30, and the right to create cluster-wide objects. It refuses
+# fewer nodes without shrinkTo, and an update while a pod is down. Even without it, a change to or
+# from `postgres` is refused, and a `file` server refuses the volume of a `paxos` node.
 admissionPolicy:
   enabled: false
 
@@ -150,7 +165,8 @@ serviceMonitor:
   enabled: false
   interval: 15s
   labels: {}
-# Creates a PrometheusRule with the alert rules from deploy/prometheus.
+# Creates a PrometheusRule with the alert rules from deploy/prometheus. With serviceMonitor, it adds
+# the alert TsoracleNoPods, which fires if Prometheus has never found a pod, or none for a day.
 prometheusRule:
   enabled: false
   labels: {}

@@ -16,17 +16,21 @@ import type { Login } from "./members.ts";
 
 /** The connection settings for etcd, and the location of an oracle's keys. */
 export interface EtcdAccess {
-  /** The client addresses of all members of the etcd cluster, as HOST:PORT. */
+  /**
+   * The client addresses of all members of the etcd cluster, as HOST:PORT. If a member fails, the
+   * store uses the next one. Connections follow the same proxy variables as `OracleClient`.
+   */
   readonly endpoints: readonly string[];
   /**
    * The prefix of all keys. Each oracle needs a separate prefix, and no other program may write
-   * under it.
+   * under it. Do not nest prefixes: the rights to the outer one, and its deletion, include the
+   * inner one.
    * @defaultValue "/tsoracle/"
    */
   readonly prefix?: string | undefined;
   /**
    * The user name, if etcd requires authentication. The user needs read and write permission for
-   * `prefix`.
+   * `prefix`, through a role: `etcdctl role grant-permission ROLE --prefix=true readwrite PREFIX`.
    */
   readonly user?: string | undefined;
   /** The password of `user`. A function is called for each login, so the password can change. */

@@ -50,7 +50,11 @@ function isBefore(a: Version, b: Version): boolean {
 
 const RESPONSE_LENGTH_MAX = 10_000;
 
-/** Requests a member's version, which needs no authentication. Returns `undefined` on failure. */
+/**
+ * Requests a member's version, which needs no authentication. Returns `undefined` on failure, as
+ * with a member that uses `--listen-client-http-urls`. If that member also reports its status only
+ * to root, its release stays unknown.
+ */
 export function fetchVersion(
   route: DialOptions,
   signal: AbortSignal,

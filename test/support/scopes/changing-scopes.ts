@@ -58,6 +58,9 @@ const CHANGES: Readonly<Record<string, Readonly<Record<string, Changing>>>> = {
   "three-ballots-back": { promote, shrink },
   "three-ballots-round": { promote, shrink },
   "two-ballots-hints": { promote },
+  // With `promote`, only node 1 and then the promoted node campaign, because a second campaign by
+  // another founder takes more than 20 minutes to search. `two-ballots-rounds` covers the other
+  // orders, but loses every heartbeat.
   "two-ballots-heartbeat": { join, promote: { ...promote, campaigners: [[1], [3]] } },
   "two-ballots-fetch": { promote },
   "two-ballots-no-memory": { promote, demote },

@@ -19,7 +19,10 @@ test("the trial on one machine serves only callers with a token", async () => {
   await nodes.until("three nodes served", () => nodes.stdout.match(/^serving on/gm)?.[2]);
   const call = readBlock("cluster", "tsoracle ts");
   expect(await shell.run(call)).toMatch(/^\d{18}\n$/);
-  await expect(shell.run(edit(call, /--token-file \S+/, ""))).rejects.toThrow("UNAUTHENTICATED");
+  const anonymous = edit(call, /--token-file \S+|TSORACLE_TOKEN=.*/g, "");
+  await expect(shell.run(anonymous)).rejects.toThrow("UNAUTHENTICATED");
+  const backup = readBlock("backup", "snapshot inspect");
+  expect(await shell.run(call, "tsoracle status", backup)).toMatch(/^(ok|degraded): node/m);
 });
 
 test("the operator's checks and rehearsal take no number from a secured cluster", async () => {
@@ -27,12 +30,12 @@ test("the operator's checks and rehearsal take no number from a secured cluster"
   await shell.run(...createCredentials());
   for (const id of IDS) await startNode(shell, id);
   const operate = (...lines: string[]) =>
-    shell.run(readBlock("cluster", "export TSORACLE_ENDPOINTS"), ...lines);
+    shell.run(readBlock("cluster", "TSORACLE_PEER_TLS_CA"), ...lines);
   await operate("tsoracle ts", "tsoracle seq init invoices/2027 --first 4712");
 
-  const checks = await operate(`{ ${readBlock("access", "TSO_DENIED")} } 2>&1 || true`);
+  const checks = await operate(`{ ${readBlock("security", "TSO_DENIED")} } 2>&1 || true`);
   expect(checks).toMatch(/4712.*TSO_DENIED.*TSO_UNAUTHENTICATED/s);
-  await operate(edit(readBlock("verifying", "tsoracle verify"), /5m/, "3s"));
+  await operate(edit(readBlock("monitoring", "tsoracle verify"), /5m/, "3s"));
 
   shell.write("next.csv", "key,next\ninvoices/2027,5000\n");
   const rehearsal = await operate(

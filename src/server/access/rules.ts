@@ -12,13 +12,20 @@ export type AccessFile = Readonly<Record<string, AccessUser>>;
 export interface AccessUser {
   /** Hashes of the user's bearer tokens, as `createToken` returns them. */
   readonly tokens?: readonly string[] | undefined;
-  /** DNS or URI names in the user's client certificates. */
+  /**
+   * DNS or URI names in the user's client certificates. A certificate that matches no user, or
+   * several, is refused. A token takes precedence, so an unknown token is refused even with a known
+   * certificate. A token does not replace a certificate that the server's TLS settings require.
+   */
   readonly certificates?: readonly string[] | undefined;
   /** Whether the user may get timestamps. `leases` implies it. */
   readonly timestamps?: boolean | undefined;
-  /** Prefixes of the sequences that the user may create, take numbers from and read. */
+  /**
+   * Prefixes of the sequences that the user may create, take numbers from and read. A batch needs
+   * this right for all its keys, and otherwise allocates nothing.
+   */
   readonly take?: readonly string[] | undefined;
-  /** Prefixes of the sequences that the user may read. */
+  /** Prefixes of the sequences that the user may read. Lists omit all other sequences. */
   readonly read?: readonly string[] | undefined;
   /** Prefixes of the holders whose leases the user may acquire, renew, release and list. */
   readonly leases?: readonly string[] | undefined;
@@ -27,7 +34,12 @@ export interface AccessUser {
    * `{ "ledger": ["issue"] }`. `true` instead of a list allows all that the machine exposes.
    */
   readonly call?: Readonly<Record<string, readonly string[] | true>> | undefined;
-  /** Whether the user may read everything, set first values, and change the cluster's members. */
+  /**
+   * Whether the user may read everything, set first values, make backups, revert commands, correct
+   * rows where a node allows it, and change the cluster's members. Only such a user sees the
+   * exceptions of migrations and consumers in the status. It does not include `take`, `leases`,
+   * `call` or `timestamps`, so that an operator cannot use up a number by accident.
+   */
   readonly admin?: boolean | undefined;
   /** Whether the user's certificates may act as any other user, as a node that forwards does. */
   readonly forward?: boolean | undefined;

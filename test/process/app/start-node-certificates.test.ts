@@ -106,10 +106,7 @@ test("a CA file without a final line break survives a plain append, and is repla
   expect([count("tls-renewal-failed"), count("peer-tls-renewal-failed")]).toEqual([1, 1]);
   await callAs(oldCa);
 
-  const page = readFileSync(
-    new URL("../../../docs/operations/certificates.md", import.meta.url),
-    "utf8",
-  );
+  const page = readFileSync(new URL("../../../docs/operations/tls.md", import.meta.url), "utf8");
   const [, command = ""] = /### Replace the CA.*?```sh\n(.*?)```/s.exec(page) ?? [];
   const cwd = dirname(peerTls.caFile);
   writeFileSync(peerTls.caFile, unterminated);

@@ -9,12 +9,7 @@ import { ROOT, readFile } from "../support/manual.ts";
 import { LOG_SCHEMA } from "../support/postgres/log-schema.ts";
 import { PostgresServer } from "../support/postgres/postgres-server.ts";
 import { reservePort } from "../support/processes/ports.ts";
-import {
-  edit,
-  readFragment,
-  readSample,
-  SampleProject,
-} from "../support/processes/sample-project.ts";
+import { edit, readSample, SampleProject } from "../support/processes/sample-project.ts";
 import { Processes, type Running } from "../support/processes/server-process.ts";
 import {
   expectEndsDespiteStalledRequest,
@@ -23,19 +18,17 @@ import {
 import { isMissing } from "../support/tools.ts";
 import { until } from "../support/until.ts";
 
-const GUIDE = "guides/hand-written-service";
 const EXAMPLE = join(ROOT, "examples/bring-your-own-log");
 const LEDGER = readFile("examples/hand-written-service/invoices.ts");
 
-/** It imports modules that exist only on the manual's pages. */
 const REPLACEMENT = `
 import assert from "node:assert/strict";
 import { channel, envelope, logDriver, OracleMachine, openHostLog, takeBlocks } from "tsoracle";
 import { embedMachines } from "tsoracle/app";
 import { OracleServer } from "tsoracle/server";
 import { createMemoryLog } from ${JSON.stringify(join(EXAMPLE, "memory-log.ts"))};
-import { encode, Ledger } from "./invoices.mjs";
-import { books, copyRows } from "./replacement.mjs";
+import { encode, Ledger } from "./invoices.ts";
+import { books, copyRows, startAndCopy } from "./replacement.ts";
 
 const backend = createMemoryLog();
 const toOrder = (index) => ({ orderId: "order-" + index, cents: 100 + index });
@@ -83,12 +76,8 @@ for (const index of [0, 249, 250]) {
 }
 await interrupted.close();
 
-async function startAsInGuide(node) {
-  ${readFragment(GUIDE, "await copyRows(ledger, app")}
-  return app;
-}
 const indexes = Array.from({ length: 252 }, (_, index) => index);
-for (const app of await Promise.all([2, 3].map(startAsInGuide))) {
+for (const app of await Promise.all([2, 3].map((node) => startAndCopy(backend, node)))) {
   assert.deepEqual(await app.machines.books.issue(toOrder(249)), toInvoice(249));
   await app.machines.books.copy([["order-0", toInvoice(7)]]);
   const invoices = indexes.map((index) => app.machines.books.issue(toOrder(index)));
@@ -103,16 +92,14 @@ afterEach(() => processes.end());
 
 test("a plain replacement is refused, and an interrupted copy renumbers no order", async () => {
   const project = new SampleProject(processes);
-  project.write("invoices.mts", readSample("guides/state-machine", "// invoices.mts"));
-  project.write("replacement.mts", readSample(GUIDE, "// replacement.mts"));
+  project.write("invoices.ts", LEDGER);
+  project.write("replacement.ts", readFile("examples/hand-written-service/replacement.ts"));
   expect(await project.run(REPLACEMENT)).toBe("replaced");
 });
 
 test("the minimal service has the ledger that the manual explains", () => {
   const shown = readSample("guides/state-machine", "// invoices.mts");
-  // The linter allows no empty block in an example.
-  const linted = shown.replaceAll("discard() {}", "discard: () => undefined");
-  expect(LEDGER).toContain(linted.slice(linted.indexOf("import ")));
+  expect(LEDGER).toContain(shown.slice(shown.indexOf("import ")));
 });
 
 test("no caller keeps the service from ending", async () => {

@@ -2,7 +2,7 @@
 import { afterEach, expect, test } from "vitest";
 import { listMalformedRequests } from "../support/malformed-requests.ts";
 import { findSamples, PAGES, readFile } from "../support/manual.ts";
-import { edit, readSample, SampleProject } from "../support/processes/sample-project.ts";
+import { readSample, SampleProject } from "../support/processes/sample-project.ts";
 import { Processes } from "../support/processes/server-process.ts";
 
 /** Each `source` imports `simulateMachine`, and defines its `options` and `validate(body)`. */
@@ -15,8 +15,8 @@ const MACHINES = [
     ],
     source: `
       import { simulateMachine } from "tsoracle/testing";
-      import { decode, encode, Ledger } from "./invoices.mjs";
-      import { parseRequest } from "./requests.mjs";
+      import { decode, encode, Ledger } from "./invoices.ts";
+      import { parseRequest } from "./requests.ts";
       const validate = (body) => encode(parseRequest(body));
       const options = {
         create: () => new Ledger(),
@@ -26,17 +26,6 @@ const MACHINES = [
           list: ({ invoices }) => [...invoices.values()].map(({ number }) => BigInt(number)),
           idempotent: true,
         },
-      };`,
-  },
-  {
-    page: "docs/guides/simulation.md",
-    valid: [{ item: "nut", amount: 3 }],
-    source: `
-      ${edit(readSample("guides/simulation", "class Warehouse"), /^for \(let seed.*/ms, "")}
-      const validate = (body) => toCommand(decode(body));
-      const options = {
-        create: () => new Warehouse(),
-        state: ({ stock }) => describeRows(stock),
       };`,
   },
 ];
@@ -78,9 +67,8 @@ test("every hand-written machine of the manual is simulated", () => {
 
 test.each(MACHINES)("the machine of $page withstands faulty fields", async ({ source, valid }) => {
   const project = new SampleProject(processes);
-  for (const file of ["invoices.mts", "requests.mts"]) {
-    project.write(file, readSample("guides/state-machine", `// ${file}`));
-  }
+  project.write("invoices.ts", readSample("guides/state-machine", "// invoices.mts"));
+  project.write("requests.ts", readFile("examples/hand-written-service/requests.ts"));
   const requests = JSON.stringify([valid, listMalformedRequests(...valid)]);
   expect(await project.run(source + SIMULATION, [requests])).toBe("passed");
 });

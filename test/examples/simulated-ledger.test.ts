@@ -1,4 +1,4 @@
-/** The testing guide's simulation finds bugs that are planted in the piggybacking guide's ledger. */
+/** The simulation guide's test finds bugs that are planted in the state machine guide's ledger. */
 import { spawnSync } from "node:child_process";
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -12,12 +12,15 @@ import type { PeerTimers } from "../../lib/platform/timers.ts";
 import type { DiskRoom } from "../core/model/effects.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
 
-/** Free disk space thresholds for a node. */
+/**
+ * Free disk space thresholds for a node. It checks them every second, and leaves either state when
+ * it has 25% more free space than the threshold.
+ */
 export interface DiskRoomOptions {
   /**
    * With fewer than this many bytes free, a leader transfers leadership to a node that has more. It
-   * accepts only small entries (`core.lowDiskEntryBytes`); other proposals are `not-applied` with
-   * the reason `disk-low`.
+   * accepts only small entries (`core.lowDiskEntryBytes`), at a limited rate. Other proposals are
+   * `not-applied` with the reason `disk-low`.
    * @defaultValue 256 MiB, or twice the default of `noneBytes` if that is larger
    */
   readonly lowBytes?: number | undefined;

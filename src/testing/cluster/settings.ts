@@ -23,6 +23,23 @@ export const PROFILES = [
   "calm",
   "slow",
 ] as const;
+
+/**
+ * The kind of fault that a simulation emphasises. In every profile, the seed selects a cluster of one
+ * to seven nodes, the rates of faults, and very small limits.
+ *
+ * | Profile | Emphasis |
+ * |---|---|
+ * | `default` | A mix of faults |
+ * | `slow-disk` | Slow, stalled and failed writes |
+ * | `slow` | Writes, round trips and single messages that take up to three election timeouts, even after healing |
+ * | `partitions` | One-way cuts, partial topologies, splits and flapping links |
+ * | `crash-storm` | Power cuts and restarts |
+ * | `members` | Membership changes while nodes fail |
+ * | `lanes` | A stall of one of the three connections to a peer |
+ * | `aimed` | Scripted faults that target one protocol rule |
+ * | `calm` | No faults, for measurements |
+ */
 export type Profile = (typeof PROFILES)[number];
 
 export interface WorkloadSettings {

@@ -243,7 +243,11 @@ export abstract class SimulatedCluster<Node> {
     return [...(this.#running.get(id)?.methods.keys() ?? [])];
   }
 
-  /** Connects a client to the nodes `ids`. Its deadlines are in virtual time. */
+  /**
+   * Connects a client to the nodes `ids`. It supports every call, and its deadlines are in virtual
+   * time. To number rows, give it a table in memory, because virtual time does not wait for a
+   * database, and take each row's `createdAt` from `date`.
+   */
   client(options: ClientOptions = {}, ids: readonly number[] = this.ids): OracleClient {
     return this.#connect(options, ids, this.#timers);
   }

@@ -6,7 +6,7 @@ import type { SequenceOptions } from "../../../src/client/sequences/options.ts";
 import { ClaimSeqRequest } from "../../../src/lib/gen/tsoracle/node/v1/node.ts";
 import { ScriptedWorld } from "../../support/client/client-world.ts";
 
-/** What a log takes in one entry: see `docs/guides/state-machine.md`. */
+/** What a log takes in one entry: see `ChannelOptions.maxCommandBytes`. */
 const ENTRY_BYTES = 1_048_576;
 
 /** A node that grants every claim, and the requests that it got. */

@@ -6,7 +6,10 @@ import type { TakenBlock } from "../../../oracle/blocks.ts";
 import type { OracleMachine } from "../../../oracle/rules/machine.ts";
 import { Violation } from "../observed.ts";
 
-/** Tells `simulateMachine` how a state machine uses the oracle's sequences. */
+/**
+ * Tells `simulateMachine` how a state machine uses the oracle's sequences. An entry has at most one
+ * `takeBlocks` part, and a fifth of the proposals repeat an earlier one, as retries do.
+ */
 export interface SimulatedNumbers<M> {
   /**
    * Returns the blocks that your application passes to `takeBlocks` for this command, with their
@@ -16,7 +19,7 @@ export interface SimulatedNumbers<M> {
   take(command: Uint8Array): readonly TakenBlock[];
   /**
    * Lists the numbers of the sequence `key` on the machine's records, in any order. Include void
-   * records and every number of a block, and do not remove duplicates.
+   * and deleted records and every number of a block, and do not remove duplicates.
    */
   list(machine: M, key: string): Iterable<bigint>;
   /**

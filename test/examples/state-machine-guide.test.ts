@@ -1,15 +1,17 @@
-/** Follows docs/guides/state-machine.md on three processes, with the page's modules and commands. */
+/** Follows docs/guides/state-machine.md and its example's README, on three processes. */
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { findCommands, readFile } from "../support/manual.ts";
-import { edit, readSample, SampleProject } from "../support/processes/sample-project.ts";
+import { edit, SampleProject } from "../support/processes/sample-project.ts";
 import { COMMAND, Processes, type Running } from "../support/processes/server-process.ts";
 import { until } from "../support/until.ts";
 
-const GUIDE = "guides/state-machine";
-const SERVICE = readSample(GUIDE, "// service.mts");
-const COMMANDS = findCommands(readFile(`docs/${GUIDE}.md`).replace(/\\\n */g, ""));
+const EXAMPLE = "examples/hand-written-service";
+const SERVICE = readFile(`${EXAMPLE}/paxos-node.ts`);
+const COMMANDS = ["docs/guides/state-machine.md", `${EXAMPLE}/README.md`]
+  .flatMap((page) => findCommands(readFile(page).replace(/\\\n */g, "")))
+  .filter((line) => !line.startsWith("tsoracle ")); // These only name a command in a sentence.
 const ENDPOINTS = edit(findCommand("export TSORACLE_ENDPOINTS"), /.*=/, "");
 
 const processes = new Processes();
@@ -62,8 +64,9 @@ class GuideCluster {
   readonly #project = new SampleProject(processes);
 
   constructor() {
-    for (const file of ["invoices.mts", "requests.mts", "machines.mts"]) {
-      this.#project.write(file, readSample(GUIDE, `// ${file}`));
+    this.#project.write("package.json", JSON.stringify({ type: "module" }));
+    for (const file of ["invoices.ts", "requests.ts", "machines.ts"]) {
+      this.#project.write(file, readFile(`${EXAMPLE}/${file}`));
     }
   }
 

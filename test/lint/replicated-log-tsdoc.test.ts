@@ -1,7 +1,4 @@
-/**
- * Checks the TSDoc to which `docs/reference/replicated-log.md` refers for options, defaults and
- * status fields.
- */
+/** Checks that the replicated log's TSDoc has its options, defaults and status fields. */
 import { expect, test } from "vitest";
 import { resolveCoreOptions } from "../../src/paxos/core/model/options.ts";
 import { resolvePeerTransportOptions } from "../../src/paxos/transport/options.ts";

@@ -1362,7 +1362,11 @@ export const TsoServiceDefinition = {
   name: "TsoService",
   fullName: "tsoracle.v1.TsoService",
   methods: {
-    /** Allocates a block of timestamps within one millisecond: [logical_start, logical_start + count). */
+    /**
+     * Allocates a block of timestamps within one millisecond: [logical_start, logical_start + count).
+     * Fails with INVALID_ARGUMENT for an invalid count, and with OUT_OF_RANGE if the time exceeds 46
+     * bits. INTERNAL means that the window would exceed them, or is still full after an extension.
+     */
     getTs: {
       name: "GetTs",
       requestType: GetTsRequest as typeof GetTsRequest,
@@ -1386,6 +1390,8 @@ export const TsoServiceDefinition = {
     /**
      * Allocates the next block of one sequence: [start, start + count). No value is skipped or
      * granted twice.
+     * Fails with INVALID_ARGUMENT for an invalid key or count, with RESOURCE_EXHAUSTED if a new key
+     * exceeds the limit, and with FAILED_PRECONDITION if the sequence would exceed 64 bits.
      */
     getSeq: {
       name: "GetSeq",
@@ -1395,7 +1401,10 @@ export const TsoServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Allocates blocks from several sequences atomically. */
+    /**
+     * Allocates blocks from several sequences atomically.
+     * Fails like GetSeq, and with INVALID_ARGUMENT if the batch is empty, too long or repeats a key.
+     */
     getSeqBatch: {
       name: "GetSeqBatch",
       requestType: GetSeqBatchRequest as typeof GetSeqBatchRequest,
@@ -1407,6 +1416,8 @@ export const TsoServiceDefinition = {
     /**
      * Acquires a lease. Its ts_upper_bound is a durable limit in the future, and not a time for
      * records: use GetTs for those.
+     * Fails with INVALID_ARGUMENT for an invalid holder or time to live, with FAILED_PRECONDITION if
+     * the active lease has a higher holder epoch, and with RESOURCE_EXHAUSTED at the limit of leases.
      */
     acquireLease: {
       name: "AcquireLease",
@@ -1416,6 +1427,10 @@ export const TsoServiceDefinition = {
       responseStream: false,
       options: {},
     },
+    /**
+     * Fails with FAILED_PRECONDITION if the lease has expired or was superseded, and with NOT_FOUND
+     * if it is unknown.
+     */
     renewLease: {
       name: "RenewLease",
       requestType: RenewLeaseRequest as typeof RenewLeaseRequest,

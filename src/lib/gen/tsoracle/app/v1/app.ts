@@ -17,7 +17,12 @@ export interface CallRequest {
   machine: string;
   /** An exposed command or query. */
   name: string;
-  /** JSON, with tags such as {"$bigint":"1"}. Empty for no input. */
+  /**
+   * JSON, with tags such as {"$bigint":"1"}. Empty for no input.
+   * It is refused if it has a repeated field, a field named __proto__, an unknown or malformed tag,
+   * a number that would be rounded, or one beyond 2^53 without an exponent. A byte order mark is
+   * ignored.
+   */
   input: string;
   /** The features that every member must have. Only for a command. */
   requires: string[];
@@ -26,7 +31,7 @@ export interface CallRequest {
 }
 
 export interface CallResponse {
-  /** JSON, with the same tags as the input. */
+  /** JSON, with the same tags as the input. A number beyond 2^53 has an exponent, as in 1.79e+18. */
   result: string;
 }
 
@@ -1029,6 +1034,8 @@ export const ApplicationServiceDefinition = {
      * Runs one command or query, with JSON values and without a session. A repeated request runs
      * again. Every failure is a status, with a code such as TSO_COMMAND_REFUSED in the trailer
      * `tsoracle-code`. After UNKNOWN, or a status without that trailer, a command may take effect.
+     * The trailer `tsoracle-refusal-bin` has the `code` and `data` of a refusal, as JSON. If that
+     * exceeds 2 KiB, `"truncated":true` replaces the data.
      */
     call: {
       name: "Call",

@@ -448,6 +448,7 @@ export interface InitSeqRequest {
   /**
    * Whether another oracle has granted the value before `first`. The sequence then begins with that
    * value as granted, so that no later InitSeq can lower it. Releases through 0.4.0 ignore this.
+   * It takes two writes, so repeat a failed call before any client uses the sequence.
    */
   isInUse?: boolean | undefined;
 }
@@ -593,6 +594,15 @@ export interface ClaimedAnswer {
 }
 
 export interface ClaimRefusal {
+  /**
+   * A status of GetSeqBatch, PERMISSION_DENIED for this request's keys, or one of these:
+   * - INVALID_ARGUMENT: the claim is empty or too long, or `since_ms` is missing or too far ahead.
+   * - ALREADY_EXISTS: the claim was used with a different count or different keys.
+   * - RESOURCE_EXHAUSTED: the limit of claims or of stored answers is reached.
+   * - OUT_OF_RANGE: the claim, or the answer for this serial, may have been discarded.
+   * - NOT_FOUND: the session is unknown, closed or expired.
+   * After the last two, an earlier attempt of the same request may have been granted.
+   */
   code: number;
   message: string;
 }
@@ -639,6 +649,8 @@ export interface AcquireExclusiveLeaseRequest {
   /**
    * 0 to 1000. Delays a refusal until the other lease ends, for at most this time. The caller then
    * retries, so that the time to live of a granted lease never includes any waiting.
+   * With a value above 0, a refused caller takes a place in a queue of limited length. To keep that
+   * place, it must call again with the same `holder_epoch` within a second.
    */
   waitMs: number;
 }
@@ -5702,7 +5714,7 @@ export const NodeServiceDefinition = {
     },
     /**
      * Sets the first value of a sequence. Fails with FAILED_PRECONDITION if the sequence has already
-     * granted a value.
+     * granted a value, or a restore has raised it.
      */
     initSeq: {
       name: "InitSeq",
@@ -5736,7 +5748,11 @@ export const NodeServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Lists the sequences in pages, sorted by the bytes of their keys. */
+    /**
+     * Lists the sequences in pages, sorted by the bytes of their keys.
+     * Every list fails with INVALID_ARGUMENT if the page size exceeds 1000, and with
+     * RESOURCE_EXHAUSTED if 64 calls for sequences, or 16 for claims or leases, are pending.
+     */
     listSeqs: {
       name: "ListSeqs",
       requestType: ListSeqsRequest as typeof ListSeqsRequest,
@@ -5749,6 +5765,7 @@ export const NodeServiceDefinition = {
      * Allocates blocks for several independent requests, each with a separate outcome. A request is
      * identified by its claim and is granted only once, even if it is retried or the leader changes.
      * Fails with UNIMPLEMENTED, without any effect, if the server cannot store claims.
+     * Fails with INVALID_ARGUMENT for a wrong number of requests, or for invalid session fields.
      */
     claimSeq: {
       name: "ClaimSeq",
@@ -5762,6 +5779,7 @@ export const NodeServiceDefinition = {
      * Opens a session, which lets a client library safely retry requests that have no application
      * claim. A session expires two hours after its last request, or earlier if the leader evicts it
      * to make room. UNIMPLEMENTED and RESOURCE_EXHAUSTED mean that no session is available.
+     * Another user's session counts as unknown, until a restart or a leader change.
      */
     openSession: {
       name: "OpenSession",
@@ -5792,6 +5810,7 @@ export const NodeServiceDefinition = {
     /**
      * Acquires a lease only if no unexpired lease of this holder is stored, superseded ones included.
      * It is renewed and released with tsoracle.v1. A repeated request returns its lease unchanged.
+     * If the lease is held, or reserved for another waiter, the call succeeds with `granted` false.
      */
     acquireExclusiveLease: {
       name: "AcquireExclusiveLease",
@@ -5814,6 +5833,8 @@ export const NodeServiceDefinition = {
      * Reads a consistent copy of the entire state in parts, for backups. A node serves one copy at a
      * time, and retains it for 10 s after the last request. Fails with NOT_FOUND if the node does not
      * have the copy; start a new copy in that case.
+     * Fails with RESOURCE_EXHAUSTED during another copy, and with INVALID_ARGUMENT if a part is
+     * requested out of order.
      */
     copyState: {
       name: "CopyState",

@@ -13,7 +13,7 @@ beforeAll(async () => {
 });
 afterAll(() => processes.end());
 
-/** Every field that docs/reference/cli.md tells of. */
+/** The fields that `bench --json` prints. */
 interface Report {
   readonly calls: number;
   readonly values: number;
@@ -41,7 +41,7 @@ async function taken(key: string): Promise<number> {
 }
 
 describe.concurrent("bench", () => {
-  test("ts prints JSON with every documented field and consistent counts", async () => {
+  test("ts prints JSON with every field and consistent counts", async () => {
     const report = await benched([...SHORT, "--endpoints", server.address]);
     expect(report).toEqual({
       command: `tsoracle bench --endpoints ${server.address} --mode ts --callers 8 --duration 500ms --warmup 200ms --timeout 5s --json`,

@@ -15,6 +15,10 @@ export const ownSchemas = shareRegistry("ownSchemas", new WeakMap<object, InputS
  * Defines a command with a synchronous Standard Schema, such as one of Zod, Valibot or ArkType.
  * Callers pass the schema's input, the calling node validates it, and `run` receives the output.
  * The type of the tables is inferred only inside `defineMachine`, so annotate it elsewhere.
+ *
+ * The output must be a value that a row can have, and not, for example, a `Decimal`. If the schema
+ * throws, the call fails with TSO_INVALID_ARGUMENT, and `error.cause` is the exception. Calling the
+ * returned function directly, as from another command, skips the schema.
  * @returns a command for `defineMachine`. Its fourth parameter only carries the caller's type.
  * @throws OracleError TSO_INVALID_OPTION
  * @category Start here

@@ -1,6 +1,9 @@
 /**
  * Decides what a remote caller learns about an exception of a command or a query. Such code reads
  * the rows of all users, so any message that arises in it may quote them, even one of the library.
+ *
+ * It runs on the receiving node, because local callers need the full message, and the leader may
+ * have an older release.
  */
 import { OracleError } from "../../lib/base/errors.ts";
 import { FAILURE_WORDS as WORDS } from "../../lib/base/released-wording.ts";

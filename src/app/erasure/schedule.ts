@@ -7,6 +7,8 @@
  *
  * During steps 2 and 3, three snapshots remove the value from the data directory. The last quarter
  * is a margin.
+ *
+ * The option is the deadline itself, because that is what a user must promise.
  */
 import { inspect } from "node:util";
 import { invalidOption } from "../../lib/base/errors.ts";

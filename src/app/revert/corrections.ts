@@ -39,6 +39,8 @@ export interface CorrectOptions extends CallOptions {
   /**
    * Allows a row to lose a field, or a value to change its type. A new row and its key are compared
    * with the first of their table.
+   *
+   * A field of a row can become `null` without this option.
    * @defaultValue false
    */
   readonly acceptNewShape?: boolean | undefined;

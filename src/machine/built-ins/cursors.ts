@@ -14,7 +14,10 @@ export interface Progress {
   readonly cursor: string | undefined;
   /** Why the consumer could not advance from there. */
   readonly error: string | undefined;
-  /** A rebuild that has begun, and has not succeeded yet. Release 0.3.0 drops this field. */
+  /**
+   * A rebuild that has begun, and has not succeeded yet. Release 0.3.0 drops this field. It is
+   * stored so that every node can report it.
+   */
   readonly rebuild?: Rebuild | undefined;
 }
 
@@ -31,7 +34,10 @@ export interface StoredConsumer extends Progress {
    * another token is refused. The field's name is stored, and is unrelated to the oracle's claims.
    */
   readonly claim: bigint;
-  /** The cursor with which the consumer was created. Release 0.3.0 drops this field. */
+  /**
+   * The cursor with which the consumer was created. Release 0.3.0 drops this field. It tells a
+   * slower node whether its own starting point was earlier.
+   */
   readonly start?: string | undefined;
 }
 

@@ -12,7 +12,11 @@ import {
   SESSION_BYTES,
 } from "./client-sessions.ts";
 
-/** The built-in command with which a node opens or ends client sessions. Opening returns the ID. */
+/**
+ * The built-in command with which a node opens or ends client sessions. Opening returns the ID. A
+ * session belongs to its user, because results can be confidential. Opening ignores
+ * `maxStateBytes`, so that a client can still delete rows.
+ */
 export const SESSION_COMMAND = "#session";
 
 export type SessionInput =

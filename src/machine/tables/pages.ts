@@ -24,7 +24,13 @@ export interface PageOptions {
 export interface Page<K extends Key, Row> {
   /** The keys and rows of this page, in order. */
   readonly entries: [K, Row][];
-  /** The token of the next page, or undefined if no row follows. It needs no escaping in a URL. */
+  /**
+   * The token of the next page, or undefined if no row follows. It needs no escaping in a URL.
+   *
+   * It works on every node, does not expire, survives the deletion of its row, and cannot select
+   * rows outside the range. It is not encrypted, and contains the key and the indexed values of the
+   * page's last row.
+   */
   readonly next: string | undefined;
 }
 

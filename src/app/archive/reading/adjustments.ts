@@ -13,7 +13,10 @@ import { listFeeds, type Stop } from "./omissions.ts";
 
 /**
  * Restores the consumers' cursors. A consumer that passed the restored point, according to any base
- * of its history, has handled every change before it.
+ * of its history, has handled every change before it. A consumer may also have handled commands
+ * that no archive has, so its copy can have rows that the cluster lacks. One with `rebuild`
+ * therefore rebuilds whenever a node starts to run it, until its cursor has passed the restored
+ * position.
  */
 export function moveConsumers(
   state: MachineState,

@@ -1,4 +1,9 @@
-/** Compares a time with the dates of commands, because a wrong clock can have dated any range. */
+/**
+ * Compares a time with the dates of commands, because a wrong clock can have dated any range.
+ *
+ * Dates that are out of order by at most a second cause only a warning, because machines and
+ * leaders can disagree by that much.
+ */
 import { findOldest, readFeed } from "../../../machine/feed.ts";
 import type { Rows } from "../../../machine/tables/rows.ts";
 import type { OracleState } from "../../../oracle/rules/state.ts";

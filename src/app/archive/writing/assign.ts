@@ -1,4 +1,8 @@
-/** Records an operator's decision about which cluster continues an archive. */
+/**
+ * Records an operator's decision about which cluster continues an archive.
+ *
+ * A marker needs no port, so it also serves a single embedded node.
+ */
 import { join } from "node:path";
 import { OracleError } from "../../../lib/base/errors.ts";
 import type { Disk } from "../../../lib/disk/disk.ts";

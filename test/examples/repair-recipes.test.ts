@@ -1,30 +1,41 @@
-/** Runs the code of "Keep an audit trail" and "Bring back discarded records" as it is printed. */
+/** Runs the examples that record, migrate, remove and bring back an application's rows. */
 import { execFile } from "node:child_process";
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterEach, expect, test } from "vitest";
+import { appendToTrail } from "../../examples/audit-trail/trail.ts";
 import { defineMachine, restoreBackup, startNode, table } from "../../src/app/index.ts";
 import { silentLogger } from "../../src/lib/base/logger.ts";
 import { DAY_MS } from "../../src/lib/platform/format.ts";
 import { startBank } from "../support/bank.ts";
 import { listPaths } from "../support/disk/archives.ts";
-import { findSamples, ROOT, readFile } from "../support/manual.ts";
+import { ROOT, readFile, readShownOutput } from "../support/manual.ts";
+import { exampleOutput } from "../support/processes/examples.ts";
 import { Processes } from "../support/processes/server-process.ts";
 
 const processes = new Processes();
 afterEach(() => processes.end());
 
+test("new-version: the migration computes the balances", async () => {
+  expect(await exampleOutput("new-version")).toBe("acme owes 1200 in version 2\n");
+});
+
+test("archive-old-rows: only the stored rows are deleted", async () => {
+  expect(await exampleOutput("archive-old-rows")).toBe("stored order-1\nkept order-2\n");
+});
+
+test("audit-trail: the consumer records a correction with its reason", async () => {
+  expect(await exampleOutput("audit-trail/main")).toBe(readShownOutput("audit-trail"));
+});
+
 test("the audit trail has callers and reasons after the erasure, but no key or row", async () => {
   const cwd = processes.directory();
-  const [sample] = findSamples(readFile("docs/operations/audit-trail.md"));
-  writeFileSync(join(cwd, "trail.mts"), sample?.source ?? "");
-  const { appendToTrail } = await import(join(cwd, "trail.mts"));
   const eraseWithinDays = 0.001;
   await using run = await startBank({ nodes: 1, eraseWithinDays });
   const { cluster } = run;
   const node = cluster.node(1);
-  const changes: unknown[] = [];
+  const changes: Parameters<typeof appendToTrail>[1][] = [];
   node.consume("a", "audit", (change) => changes.push(change), { from: "now" });
   await cluster.connect({ user: "alice" }).machines.a.set({ "Ada Lovelace": 1815 });
   const cursor = await run.findCursor();
@@ -86,15 +97,17 @@ test("the records that a restore has discarded come back with their numbers", as
   const directory = join(cwd, "restored");
   await restoreBackup({ archive, directory, until, skip: 0 });
 
-  const page = readFile("docs/operations/discarded-records.md").replace(/\d{15}-\w{8}/, until);
+  const page = readFile("examples/discarded-records/README.md").replace(/\d{15}-\w{8}/, until);
   const blocks = Array.from(page.matchAll(/```\w+\n(.*?)```/gs), ([, code = ""]) => code);
   async function runNextBlock(variables = {}): Promise<string> {
-    const script = `tsoracle() { node "$TOOL" "$@"; }\n${blocks.shift()}`;
-    const env = { ...process.env, TOOL: join(ROOT, "bin/tsoracle.js"), ...variables };
+    const script = `
+      tsoracle() { node "$ROOT/bin/tsoracle.js" "$@"; }
+      npx() { file=$2; shift 2; node --import "$TSX" "$ROOT/$file" "$@"; }
+      ${blocks.shift()}`;
+    const env = { ...process.env, ROOT, TSX: import.meta.resolve("tsx"), ...variables };
     return (await promisify(execFile)("sh", ["-ec", script], { cwd, env })).stdout;
   }
   await runNextBlock();
-  writeFileSync(join(cwd, "find-discarded.mjs"), blocks.shift() ?? "");
   expect(await runNextBlock()).toMatch(/^.*order-0.* -> .*"104".*\n.*order-1.* -> deleted\n$/);
   const oracle = { listen: "127.0.0.1:0" };
   await using node = await startNode({

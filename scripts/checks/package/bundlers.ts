@@ -2,14 +2,14 @@
 import assert from "node:assert/strict";
 import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { findSamples, readFile } from "../../../test/support/manual.ts";
+import { readFile } from "../../../test/support/manual.ts";
 import { reservePort } from "../../../test/support/processes/ports.ts";
 import { Running } from "../../../test/support/processes/server-process.ts";
 import { BACKENDS, manifest, run, writeFiles } from "./user.ts";
 
 type Environment = Readonly<Record<string, string>>;
 
-const GUIDE = "docs/guides/web-frameworks.md";
+const EXAMPLE = "examples/web-frameworks";
 const INSTALL = ["install", "--ignore-scripts", "--prefer-offline"];
 const NEXT_PACKAGES = ["next@16.5.3", "react@19.3.1", "react-dom@19.3.1"];
 const NEXT = "node_modules/next/dist/bin/next";
@@ -66,7 +66,7 @@ if (stats.hasErrors() || stats.hasWarnings()) throw new Error(stats.toString("er
 `;
 
 /**
- * Runs the application guide's recipe, as each of the two bundlers of Next.js builds it.
+ * Runs the example for web frameworks, as each of the two bundlers of Next.js builds it.
  * @param data a path outside the project, for the node's directory
  */
 export async function checkNext(user: string, tarball: string, data: string): Promise<void> {
@@ -88,7 +88,7 @@ export async function checkNext(user: string, tarball: string, data: string): Pr
 }
 
 /**
- * Deploys the recipe twice as a standalone server, whose working directory each build deletes.
+ * Deploys the example twice as a standalone server, whose working directory each build deletes.
  * @param data a path outside the project, for the node's directory
  */
 export async function checkStandaloneNext(
@@ -97,7 +97,7 @@ export async function checkStandaloneNext(
   data: string,
 ): Promise<void> {
   createNextProject(user, tarball, { ...NEXT_CONFIG, output: "standalone" });
-  writeFiles(user, { "instrumentation.js": readInstrumentation() });
+  writeFiles(user, { "instrumentation.js": readFile(`${EXAMPLE}/instrumentation.js`) });
   const env = { ...NEXT_ENVIRONMENT, LEDGER_DIR: data };
   const firstEnv = { ...env, LEDGER_INIT: "1" };
   run(user, process.execPath, [NEXT, "build"], firstEnv);
@@ -121,24 +121,11 @@ export async function checkStandaloneNext(
 function createNextProject(user: string, tarball: string, config: object): void {
   run(user, "npm", [...INSTALL, tarball, ...NEXT_PACKAGES]);
   writeFiles(user, {
-    "ledger.ts": readRecipe(),
+    "ledger.ts": readFile(`${EXAMPLE}/ledger.ts`),
     "next.config.mjs": `export default ${JSON.stringify(config)};`,
   });
   writeFiles(join(user, "app"), { "layout.js": LAYOUT, "page.js": PAGE });
   writeFiles(join(user, "app/invoices"), { "route.js": ROUTE });
-}
-
-function readRecipe(): string {
-  const samples = findSamples(readFile(GUIDE));
-  const recipe = samples.find(({ source }) => source.includes("function getNode("));
-  assert.ok(recipe, `${GUIDE} has no sample that defines getNode`);
-  return recipe.source;
-}
-
-function readInstrumentation(): string {
-  const [, source] = /```js\n(export async function register\(.*?)```/s.exec(readFile(GUIDE)) ?? [];
-  assert.ok(source, `${GUIDE} has no sample that defines register`);
-  return source;
 }
 
 /** Starts the built application, which is killed if it still runs after `SERVER_MS`. */

@@ -4,7 +4,7 @@ import { cpSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { findSamples, ROOT, readFile } from "../../support/manual.ts";
+import { ROOT, readFile } from "../../support/manual.ts";
 import { commandEnvironment, Processes } from "../../support/processes/server-process.ts";
 
 const MIB = 1024 * 1024;
@@ -119,12 +119,11 @@ test("errors, schemas and metrics work across two copies of the package", async 
 });
 
 /**
- * Runs `main` with the guide's recipe as the module `first`, and edits of it in other files. The
+ * Runs `main` with the web example as the module `first`, and edits of it in other files. The
  * environment is that of a first start in production, unless `env` overrides it.
  */
 async function runRecipe(main: string, env = {}) {
-  const samples = findSamples(readFile("docs/guides/web-frameworks.md"));
-  const code = samples.find(({ source }) => source.includes("globalThis"))?.source ?? "";
+  const code = readFile("examples/web-frameworks/ledger.ts");
   const project = createProject({
     "first.mts": code,
     "edited.mts": code.replace("INV-", "NEW-").replace("tsoracle/app", "copy/app"),
@@ -148,7 +147,7 @@ async function runRecipe(main: string, env = {}) {
 test.each([
   ["development", ["INV-1", "NEW-2", "NEW-3", "INV-1"]],
   ["production", ["INV-1", "INV-2", "INV-3", "INV-1"]],
-])("the guide's recipe survives a second evaluation in %s", async (mode, invoices) => {
+])("the web example survives a second evaluation in %s", async (mode, invoices) => {
   const main = `
     import * as edited from "./edited.mts";
     const before = await issue(first, "a");
@@ -158,14 +157,14 @@ test.each([
   expect(await runRecipe(main, { NODE_ENV: mode })).toEqual(invoices);
 });
 
-test("the guide's recipe refuses a relative directory", async () => {
+test("the web example refuses a relative directory", async () => {
   const main = `
     const message = await first.getNode().then((node) => node.close(), (error) => error.message);
     console.log(JSON.stringify(message ?? "started"));`;
   expect(await runRecipe(main, { LEDGER_DIR: "./data" })).toMatch(/LEDGER_DIR.*"\.\/data"/);
 });
 
-test("the guide's recipe starts once another node has released the directory", async () => {
+test("the web example starts once another node has released the directory", async () => {
   const main = `
     import { startNode } from "tsoracle/app";
     const old = await startNode({ directory: process.env.LEDGER_DIR, machines: {}, init: true });
@@ -176,7 +175,7 @@ test("the guide's recipe starts once another node has released the directory", a
   expect(await runRecipe(main)).toEqual(["TSO_LOCKED", "INV-1"]);
 });
 
-test("the guide's recipe keeps the node of a later edit when an earlier start fails", async () => {
+test("the web example keeps the node of a later edit when an earlier start fails", async () => {
   const main = `
     import * as broken from "./broken.mts";
     const both = await Promise.all([broken.getNode().catch((error) => error.code), issue(first, "a")]);
@@ -186,7 +185,7 @@ test("the guide's recipe keeps the node of a later edit when an earlier start fa
   expect(printed).toEqual(["TSO_INVALID_OPTION", "INV-1", "INV-2"]);
 });
 
-test("the guide's recipe continues the invoices of data that was moved out of the project", async () => {
+test("the web example continues the invoices of data that was moved out of the project", async () => {
   const main = `
     import * as relative from "./relative.mts";
     const before = await issue(relative, "a");
@@ -199,7 +198,7 @@ test("the guide's recipe continues the invoices of data that was moved out of th
   expect(await runRecipe(main)).toEqual(["INV-1", "INV-2", "INV-1"]);
 });
 
-test("the guide's recipe ends the process when its node fails", async () => {
+test("the web example ends the process when its node fails", async () => {
   const main = `
     const node = await first.getNode();
     renameSync(process.env.LEDGER_DIR, "moved");

@@ -12,7 +12,7 @@ import { isMissing } from "../../support/tools.ts";
 
 const ALL = [0, 1, 2];
 const PAGE = readFile("docs/operations/application-recovery.md").replace(/\\\n +/g, "");
-const { spec } = parse(/```yaml\n(.*?)```/s.exec(PAGE)?.[1] ?? "");
+const { spec } = parse(readFile("examples/recovery-pod.yaml"));
 
 const processes = new Processes();
 let pods: Pods;

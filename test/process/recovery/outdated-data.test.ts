@@ -111,7 +111,8 @@ test("the manual's staging system leaves production alone, even with its archive
     await using production = await start("data");
     await production.waitFor(() => true);
     const env = { TSORACLE_ENDPOINTS: `${production.server.address}` };
-    for (const command of findCommands(readFile("docs/operations/staging.md"))) {
+    const [, section = ""] = readFile("docs/operations/archive.md").split(/^## (?:Make a|Copy)/m);
+    for (const command of findCommands(section)) {
       const args = command.split(" ").slice(1);
       expect(await runInProcess(args, { cwd, env })).toMatchObject({ code: 0 });
     }

@@ -43,7 +43,10 @@ export interface HostLog extends ReplicatedLog, AsyncDisposable {
    * PostgreSQL, the columns `DECIDED`, `APPLIED` and `LAG` of `tsoracle status` are always 0.
    */
   status(): LogStatus;
-  /** Stops immediately. Proposals in flight are `unknown`. It is safe to call this twice. */
+  /**
+   * Stops immediately, without handing the leadership over. Proposals in flight are `unknown`. It is
+   * safe to call this twice.
+   */
   close(): Promise<void>;
 }
 

@@ -13,7 +13,7 @@ import { createToken, OracleServer } from "tsoracle/server";
 // The server stores only the hash. To load the rules from a file, use `parseAccess`, which rejects
 // duplicate users and never quotes a token in an error.
 const { token, hash } = createToken();
-const driver = memoryDriver();
+const driver = memoryDriver(); // Stores nothing, so use it only in examples and tests.
 const server = await OracleServer.start({
   driver,
   listen: "127.0.0.1:0",

@@ -9,7 +9,7 @@ import { memoryDriver } from "tsoracle";
 import { OracleClient, OracleError } from "tsoracle/client";
 import { OracleServer } from "tsoracle/server";
 
-const driver = memoryDriver();
+const driver = memoryDriver(); // Stores nothing, so use it only in examples and tests.
 const server = await OracleServer.start({ driver, listen: "127.0.0.1:0" });
 const address = server.address ?? "";
 

@@ -75,12 +75,8 @@ tls:
 
 access:
   # + A Secret with the access rules in access.json. Changes do not need a restart.
-  #
-  # Commands inside the pods need a user too. With tls.clientMtls, they present the node certificate:
-  #   "nodes": {
-  #     "certificates": ["RELEASE.NAMESPACE.svc.cluster.local"], "admin": true, "forward": true
-  #   }
-  # Otherwise, give that user a token, and set TSORACLE_TOKEN in extraEnv with a secretKeyRef.
+  # Without rules, every client that reaches the port can take numbers. Commands inside the pods
+  # need a user too: see docs/operations/kubernetes.md#enable-access-rules.
   secretName: ""
 
 networkPolicy:

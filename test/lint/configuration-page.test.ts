@@ -1,6 +1,7 @@
 /** docs/reference/configuration.md is generated from the options of the `serve` commands. */
 import { expect, test } from "vitest";
 import { createConfigurationPage } from "../../scripts/generators/configuration/page.ts";
+import { formatRow } from "../../scripts/generators/configuration/rows.ts";
 import { createProgram } from "../../src/cli/main.ts";
 import { applyConfigFile, hasFileKey } from "../../src/cli/options/config.ts";
 import { formatDuration } from "../../src/cli/options/values.ts";
@@ -24,6 +25,20 @@ test("the page covers every serve command", () => {
   const covered = [...page.matchAll(/^## Options of `serve (\w+)`/gm)].map(([, name]) => name);
   expect(covered).toEqual(servers.map((each) => each.name()));
 });
+
+test.each(servers.map((command) => [command.name(), command] as const))(
+  "the sections for serve %s explain each of its options, and no other",
+  (name, command) => {
+    const headings = ["Options of all servers", `Options of \`serve ${name}\``];
+    if (name === "etcd" || name === "postgres") headings.push("Options of servers on a store");
+    const rows = page
+      .split(/^## /m)
+      .filter((section) => headings.some((heading) => section.startsWith(`${heading}\n`)))
+      .flatMap((section) => section.match(/^\| `--.*/gm) ?? []);
+    expect(rows.toSorted()).toEqual(command.options.map(formatRow).toSorted());
+    expect(command.options.filter(({ description }) => description === "")).toEqual([]);
+  },
+);
 
 // These options have no default in commander: a default must never raise a stored limit, and the
 // two timing options exclude each other.

@@ -83,6 +83,7 @@ function simulate(seed: number, create: () => Warehouse) {
         if (reserved > count) throw new Error(`${reserved} of ${count} ${item}s are reserved`);
       }
     },
+    state: ({ stock }) => JSON.stringify([...stock]),
   });
 }
 

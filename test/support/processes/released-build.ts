@@ -27,7 +27,7 @@ export type Release =
   | "0.9.0";
 
 /** The release that users upgrade from. `check-release.ts` compares it with the changelog. */
-export const PREVIOUS_RELEASE: Release = "0.8.0";
+export const PREVIOUS_RELEASE: Release = "0.9.0";
 
 /**
  * Unpacks a release into an empty directory, with links to its dependencies. Returns its command.

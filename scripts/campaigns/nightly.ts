@@ -81,6 +81,8 @@ if (values.fresh) rmSync(resultsFolder, { recursive: true, force: true });
 const results = new Results(resultsFolder);
 const firstSeed = results.chooseFirstSeed(numberOption("from", values.from), new Date());
 console.log(`to repeat this campaign's seeds: --from ${firstSeed}`);
+/** Chunks start at fixed seeds regardless of `--from`, so those of two invocations never overlap. */
+const firstChunkFrom = Math.floor((firstSeed - 1) / CHUNK) * CHUNK + 1;
 
 const wantsSeeds = isWanted({ name: "seeds", group: "seeds" });
 const steps = campaignSteps(minutes, String(firstSeed), values.executions).filter(isWanted);
@@ -107,7 +109,8 @@ function isWanted({ name, group }: Pick<Step, "name" | "group">): boolean {
 
 /**
  * Simulates chunks on all cores until the time is up or a chunk fails. Time spent by earlier
- * invocations counts.
+ * invocations counts. Every profile gets its first chunk even after that time, because each reaches
+ * marks that the others do not.
  */
 async function simulateSeeds(): Promise<void> {
   const jobs = numberOption("jobs", values.jobs);
@@ -117,22 +120,19 @@ async function simulateSeeds(): Promise<void> {
   const chunks = missingChunks();
   await Promise.all(
     Array.from({ length: jobs }, async () => {
-      while (failures.length === 0 && performance.now() < endsAt) {
+      while (failures.length === 0) {
         const next = chunks.next();
         if (next.done === true) return;
+        if (next.value.from > firstChunkFrom && performance.now() >= endsAt) return;
         await simulateChunk(next.value);
       }
     }),
   );
 }
 
-/**
- * Chunks start at fixed seeds regardless of `--from`, so chunks of two invocations never overlap.
- */
 function* missingChunks(): Generator<ChunkName> {
-  const first = Math.floor((firstSeed - 1) / CHUNK) * CHUNK + 1;
-  const end = first + numberOption("seeds", values.seeds);
-  for (let from = first; from < end; from += CHUNK) {
+  const end = firstChunkFrom + numberOption("seeds", values.seeds);
+  for (let from = firstChunkFrom; from < end; from += CHUNK) {
     for (const profile of selectProfiles(values.profile)) {
       const chunk = { profile, from, count: Math.min(CHUNK, end - from) };
       if (!results.hasChunk(chunk)) yield chunk;

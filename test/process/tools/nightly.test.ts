@@ -119,3 +119,10 @@ test.runIf(isNightly)(
     expect(report()).toContain(` ${2 * selectProfiles(undefined).length} runs of clusters`);
   },
 );
+
+test("a campaign that has no time left still simulates every profile", () => {
+  const args = ["--minutes", "0", "--only", "seeds", "--seeds", "1", "--from", "1"];
+  const { stdout } = runScript("nightly", [...args, "--out", join(out, "short")]);
+  const simulated = stdout.match(/^\S+(?=: seeds 1 to 1$)/gm) ?? [];
+  expect(simulated.toSorted()).toEqual(selectProfiles(undefined).toSorted());
+});

@@ -20,6 +20,7 @@ import {
 } from "../../../support/processes/oracle-cluster.ts";
 import { reservePorts } from "../../../support/processes/ports.ts";
 import { Processes, type Running } from "../../../support/processes/server-process.ts";
+import { until } from "../../../support/until.ts";
 import {
   ADMIN,
   ADMIN_ANYWHERE,
@@ -72,7 +73,7 @@ test("all methods answer on every node of a cluster, also while one is down", as
   const nodes = await OracleCluster.start({ args: ADMIN_ANYWHERE });
   cluster = nodes;
   await nodes.waitForCatchUp();
-  const leader = String(await nodes.leader());
+  const leader = String(await until("a node serves", () => nodes.leader()));
   const ask = async (node: NodeNumber): Promise<AdminClient> =>
     clientOf(await adminAddress(nodes.process(node)));
   const entryOf = (node: NodeNumber): AdminAnswer => ({

@@ -112,3 +112,20 @@ test("a member with a failed campaign returns after a slow decision, and the clu
     resolveCoreOptions(settings.core).electionTicks * Math.max(...settings.ticksUs);
   expect(rebidAtUs - 3 * electionUs - 1_000 * convergedMs).toBeGreaterThan(healedAtUs ?? Infinity);
 });
+
+test("a healed node that slowly downloads a second snapshot is making progress", () => {
+  let isHealed = false;
+  const downloads = new Map<unknown, Set<string>>();
+  simulateCluster({
+    seed: 382_200_731,
+    profile: "members",
+    trace: (event) => {
+      isHealed ||= event.type === "note" && event.what === "everything is healed";
+      if (!isHealed || event.type !== "sent" || event.body.type !== "snapshot-chunk") return;
+      const snapshots = downloads.get(event.to) ?? new Set();
+      downloads.set(event.to, snapshots.add(event.body.snapshot));
+    },
+  });
+  // The seed reaches its case only if one node is sent two snapshots.
+  expect(Math.max(...[...downloads.values()].map(({ size }) => size))).toBeGreaterThanOrEqual(2);
+});

@@ -852,4 +852,26 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
     ],
     tests: ["test/sim/paxos/scenarios.test.ts"],
   },
+  {
+    name: "A2: a sync that ends in the compacted part of the log is acknowledged",
+    edits: [
+      {
+        file: `${CORE}acceptor.ts`,
+        find: 'requestSyncFromDecided(replica, follower);\n    return replica.drop(from, "sync", "stale");',
+        replace: "",
+      },
+    ],
+    tests: ["test/sim/paxos/scenarios.test.ts"],
+  },
+  {
+    name: "A4: an accept that ends in the compacted part of the log is acknowledged",
+    edits: [
+      {
+        file: `${CORE}acceptor.ts`,
+        find: 'requestSyncFromDecided(replica, follower);\n    return replica.drop(from, "accept", "stale");',
+        replace: "",
+      },
+    ],
+    tests: ["test/sim/paxos/scenarios.test.ts"],
+  },
 ];

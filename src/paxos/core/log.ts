@@ -106,8 +106,9 @@ export class EntryLog {
   }
 
   /**
-   * Whether this log has an entry with this origin at `at`. A compacted slot always agrees: it is
-   * decided, so no valid log differs there.
+   * Whether this log has an entry with this origin at `at`. A slot before the last compacted one
+   * always agrees, because its origin is no longer known. That is right for a decided entry, but a
+   * deposed leader's undecided entry may differ.
    */
   agrees(at: Slot, origin: Ballot): boolean {
     return (

@@ -16,7 +16,7 @@ import { type LogPower, type MakeLogs, MissingPower } from "./log-hooks.ts";
 import { LEADER_CHANGE_TESTS } from "./log-leader-changes.ts";
 import { CHANNEL, REFUSED, RETURNS_NO_BYTES, THROWS } from "./log-machine.ts";
 import { SNAPSHOT_TESTS } from "./log-snapshots.ts";
-import { explainTimeout, type Waits } from "./waits.ts";
+import { createRun, type Waits } from "./waits.ts";
 
 export interface LogConformanceTest {
   /** The behaviour that is tested. */
@@ -44,14 +44,14 @@ export interface LogConformanceTest {
 export function logConformance(make: MakeLogs): readonly LogConformanceTest[] {
   return [...TESTS, ...LEADER_CHANGE_TESTS, ...SNAPSHOT_TESTS].map((test) => {
     const [name, , needs] = test;
-    // Jest and Mocha would take a declared parameter for a completion callback.
-    const run: LogConformanceTest["run"] = (...[context]) =>
-      explainTimeout(context, (waits) => runTest(make, test, waits)).catch((error: unknown) => {
+    const run: LogConformanceTest["run"] = createRun((waits, context) =>
+      runTest(make, test, waits).catch((error: unknown) => {
         if (!(error instanceof MissingPower)) throw error;
         if (typeof context?.skip === "function") return void context.skip(error.message);
         if (!OPTIONAL_POWERS.includes(needs)) throw error;
         process.emitWarning(`left out "${name}": ${error.message}`, { code: "TSO_TEST_LEFT_OUT" });
-      });
+      }),
+    );
     return { name, needs, run };
   });
 }

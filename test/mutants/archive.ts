@@ -358,4 +358,15 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     ],
     tests: histories,
   },
+  {
+    name: "archive: a range file counts as a base under any serial",
+    edits: [
+      {
+        file: "src/app/archive/files/bases.ts",
+        find: "base?.serial === Number.parseInt(name, 10)",
+        replace: "base !== undefined",
+      },
+    ],
+    tests: examples,
+  },
 ];

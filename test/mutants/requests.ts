@@ -100,4 +100,15 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     ],
     tests: ["test/sim/client/failover-client.property.test.ts"],
   },
+  {
+    name: "requests: a session's request may declare itself done",
+    edits: [
+      {
+        file: "src/server/rpc/claim-seq.ts",
+        find: "if (done >= serial)",
+        replace: "if (done > serial)",
+      },
+    ],
+    tests: ["test/unit/server/claim-seq.test.ts"],
+  },
 ];

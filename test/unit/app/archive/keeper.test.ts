@@ -393,6 +393,22 @@ describe("node.archive", () => {
 });
 
 describe("a restore", () => {
+  test("ignores a range file whose name has another serial than its content, and warns", async () => {
+    await using run = await start();
+    await run.put("a", 1);
+    const disk = await copyArchive(run.disk);
+    const [serial = 0] = await run.listSerials();
+    const misnamed = toBasePath(ARCHIVE, serial + 1, "range");
+    await writeFile(disk, misnamed, await disk.read(toBasePath(ARCHIVE, serial, "range")));
+    expect(await listBases(disk, ARCHIVE)).toMatchObject({
+      bases: [{ serial }],
+      unreadable: [misnamed],
+    });
+    const { warnings } = await restore(disk);
+    expect(warnings).toEqual([expect.stringContaining(misnamed)]);
+    expect(await restoreKeys(disk)).toEqual([[1], []]);
+  });
+
   /** Replaces the cluster with a restore of its archive. */
   async function startRestored({ cluster, disk }: Awaited<ReturnType<typeof start>>, until?: Date) {
     const world = { disk: new FaultyDisk(), nowMs: cluster.date.getTime() };

@@ -1,11 +1,9 @@
-import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { OracleClient } from "../../src/client/index.ts";
 import { resolveClientOptions } from "../../src/client/options.ts";
+import { readFile } from "../support/manual.ts";
 
-const read = (path: string): string =>
-  readFileSync(new URL(`../../${path}`, import.meta.url), "utf8");
-const docs = read("docs/reference/client.md");
+const docs = readFile("docs/reference/client.md");
 const rowsOf = (heading: string): string[][] => {
   const section = docs.split(`\n## ${heading}\n`)[1]?.split("\n## ")[0] ?? "";
   const rows = section.split("\n").filter((line) => line.startsWith("| `"));
@@ -14,8 +12,9 @@ const rowsOf = (heading: string): string[][] => {
 
 test("the TSDoc of ClientOptions describes every option, with its actual default", () => {
   const source =
-    read("src/client/options.ts").split("export interface ClientOptions {")[1]?.split("\n}")[0] ??
-    "";
+    readFile("src/client/options.ts")
+      .split("export interface ClientOptions {")[1]
+      ?.split("\n}")[0] ?? "";
   const names = [...source.matchAll(/readonly (\w+)\?:/g)].map(([, name]) => name);
   const documented = [...source.matchAll(/\/\*\*(.*?)\*\/\s+readonly (\w+)\?:/gs)];
   expect(names).toContain("deadlineMs");
@@ -35,7 +34,7 @@ test("the TSDoc of ClientOptions describes every option, with its actual default
 
 describe("docs/reference/client.md", () => {
   test("has every metric", () => {
-    const names = [...read("src/client/metrics.ts").matchAll(/"(tsoracle_client_\w+)"/g)].map(
+    const names = [...readFile("src/client/metrics.ts").matchAll(/"(tsoracle_client_\w+)"/g)].map(
       ([, name = ""]) => name,
     );
     expect(
@@ -59,8 +58,8 @@ describe("docs/reference/client.md", () => {
 
   test("speaks of codes that exist", () => {
     const codes = [...docs.matchAll(/TSO_[A-Z_]+/g)].map(([code]) => code);
-    const known = read("docs/reference/errors.md");
-    const warnings = read("src/lib/platform/warnings/warn-once.ts");
+    const known = readFile("docs/reference/errors.md");
+    const warnings = readFile("src/lib/platform/warnings/warn-once.ts");
     const exists = (code: string): boolean =>
       known.includes(`### \`${code}\``) || warnings.includes(`"${code}"`);
     expect(codes.filter((code) => !exists(code))).toEqual([]);

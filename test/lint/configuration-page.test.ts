@@ -7,9 +7,10 @@ import { applyConfigFile, hasFileKey } from "../../src/cli/options/config.ts";
 import { formatDuration } from "../../src/cli/options/values.ts";
 import { DEFAULT_LIMITS } from "../../src/oracle/rules/limits.ts";
 import { resolveCoreOptions } from "../../src/paxos/core/model/options.ts";
-import { readFile } from "../support/manual.ts";
+import { readFile, unwrapPage } from "../support/manual.ts";
 
-const page = readFile("docs/reference/configuration.md");
+const PAGE = "docs/reference/configuration.md";
+const page = readFile(PAGE);
 const core = resolveCoreOptions();
 const program = await createProgram();
 const servers = program.commands.find((each) => each.name() === "serve")?.commands ?? [];
@@ -18,7 +19,7 @@ const servers = program.commands.find((each) => each.name() === "serve")?.comman
 const SAMPLE_VALUES = [true, "1", "1s", "5s", "1h", "127.0.0.1:1", "info", "wal", "builtin"];
 
 test("the page is up to date", async () => {
-  expect(page, "run npm run generate").toBe(await createConfigurationPage());
+  expect(page, "run npm run generate").toBe(unwrapPage(PAGE, await createConfigurationPage()));
 });
 
 test("the page covers every serve command", () => {

@@ -1,17 +1,15 @@
-import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
+import { readFile } from "../support/manual.ts";
 
 type Versions = Readonly<Record<string, string>>;
 
-const root = new URL("../../", import.meta.url);
-const read = (path: string): string => readFileSync(new URL(path, root), "utf8");
 const manifest: {
   readonly dependencies: Versions;
   readonly devDependencies: Versions;
   readonly peerDependencies: Versions;
-} = JSON.parse(read("package.json"));
-const [, runtime = "", optional = "", development = ""] = read(
+} = JSON.parse(readFile("package.json"));
+const [, runtime = "", optional = "", development = ""] = readFile(
   "docs/internals/dependencies.md",
 ).split(/^## (?:Runtime|Optional|Development)$/m);
 /** What is optional is installed here for its tests, and has its row there. */
@@ -32,7 +30,7 @@ describe.each([
 
   test("agree with the licence of each installed package", () => {
     const installed = (name: string): string =>
-      JSON.parse(read(`node_modules/${name}/package.json`)).license.replace(/^\((.*)\)$/, "$1");
+      JSON.parse(readFile(`node_modules/${name}/package.json`)).license.replace(/^\((.*)\)$/, "$1");
     // Kafka's client needs Node 22, so the checkout does not install it.
     const present = rows.filter(([, name]) => name !== "@platformatic/kafka");
     expect(present.map(([, name = "", licence]) => `${name} ${licence}`)).toEqual(
@@ -47,14 +45,23 @@ test("no release of an optional peer in an application blocks the installation",
 });
 
 test("the setting for pnpm names every runtime or peer dependency that has an install script", () => {
-  const { packages } = JSON.parse(read("package-lock.json"));
+  const { packages } = JSON.parse(readFile("package-lock.json"));
   const names = Object.keys(packages)
     .filter((path) => packages[path].hasInstallScript)
     .map((path) => ({ name: path.replace(/.*node_modules\//, ""), isDev: packages[path].dev }))
     .filter(({ name, isDev }) => !isDev || name in packages[""].peerDependencies)
     .map(({ name }) => name);
-  const [setting = ""] = /^allowBuilds:[^`]*/m.exec(read("docs/reference/platforms.md")) ?? [];
+  const [setting = ""] = /^allowBuilds:[^`]*/m.exec(readFile("docs/reference/platforms.md")) ?? [];
   expect(parse(setting).allowBuilds).toEqual(
     Object.fromEntries(names.map((name) => [name, false])),
   );
 });
+
+test.each(["docs/guides/jetstream.md", "docs/reference/platforms.md"])(
+  "%s names the oldest nats-server that is tested",
+  (page) => {
+    const script = readFile("scripts/checks/check-oldest-nats.ts");
+    const [, version] = /^const VERSION = "(.+)"/m.exec(script) ?? expect.fail();
+    expect(readFile(page).match(/(?<=nats-server )\d+\.\d+\.\d+/g)).toContain(version);
+  },
+);

@@ -1,10 +1,9 @@
-import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { ERROR_OUTCOMES } from "../../src/lib/base/errors.ts";
 import { FINDING_CODES } from "../../src/server/findings/finding.ts";
 import { readFile } from "../support/manual.ts";
 
-const page = readFileSync(new URL("../../docs/reference/errors.md", import.meta.url), "utf8");
+const page = readFile("docs/reference/errors.md");
 const SECTION = /^`(TSO_\w+)`\n(?:\nOutcome: `([\w-]+)`\.\n)?(.*)\n\*Action:\*(.*)$/s;
 const sections = page.split(/^#+ /m).flatMap((text) => {
   const [, code, outcome = "not-applied", cause = "", advice = ""] = SECTION.exec(text) ?? [];

@@ -1,19 +1,17 @@
 /** The first samples that a new user reads stay short. */
-import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-
-const read = (path: string): string =>
-  readFileSync(new URL(`../../${path}`, import.meta.url), "utf8");
+import { readFile } from "../support/manual.ts";
 
 test("the README's first sample is a ledger that takes at most 30 lines with its start", () => {
-  const [, sample = ""] = /```ts\n(.*?)\n```/s.exec(read("README.md")) ?? [];
+  const [, sample = ""] = /```ts\n(.*?)\n```/s.exec(readFile("README.md")) ?? [];
   expect(sample).toMatch(/defineMachine\(.*nextNumber\(.*startNode\(/s);
   expect(sample.split("\n").length).toBeLessThanOrEqual(30);
 });
 
 test("the quickstart's client takes at most 10 lines", () => {
   const [, sample] =
-    /```ts\n(import \{ OracleClient[\s\S]*?)```/.exec(read("docs/getting-started/quickstart.md")) ??
-    [];
+    /```ts\n(import \{ OracleClient[\s\S]*?)```/.exec(
+      readFile("docs/getting-started/quickstart.md"),
+    ) ?? [];
   expect(sample?.split("\n").filter((line) => line !== "").length).toBeLessThanOrEqual(10);
 });

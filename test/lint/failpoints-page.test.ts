@@ -1,12 +1,12 @@
-import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { FAILPOINT_SITES } from "../../src/lib/base/failpoint-sites.ts";
 import { parseFailures } from "../../src/testing/failpoints/schedule.ts";
-import { COMMAND, COMMON_ACTIONS, PAGE, withTable } from "../support/failpoint-table.ts";
+import { COMMAND, COMMON_ACTIONS, withTable } from "../support/failpoint-table.ts";
+import { readFile } from "../support/manual.ts";
 import { readSource, sourceFiles } from "./modules.ts";
 
 const SITES = Object.keys(FAILPOINT_SITES);
-const page = readFileSync(PAGE, "utf8");
+const page = readFile("docs/reference/failpoints.md");
 
 test("the table has all failpoints of the code, and no others", () => {
   const src = new URL("../../src/", import.meta.url);
@@ -37,7 +37,7 @@ test("the table in docs/reference/failpoints.md is up to date", () => {
 });
 
 test("every schedule in the failpoint guide and reference can be parsed", () => {
-  const guide = readFileSync(new URL("../../docs/guides/testing.md", import.meta.url), "utf8");
+  const guide = readFile("docs/guides/testing.md");
   const shown = `${guide}\n${page}`.match(/[a-z]+\/[a-z-]+=[\w:.@%]+/g) ?? [];
   expect(shown.length).toBeGreaterThan(5);
   for (const failure of shown) expect(parseFailures(failure), failure).toHaveLength(1);

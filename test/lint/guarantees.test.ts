@@ -1,14 +1,15 @@
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { fillMutantsColumn, PAGE, readRows } from "../../scripts/generators/mutant-counts/page.ts";
+import { fillMutantsColumn, readRows } from "../../scripts/generators/mutant-counts/page.ts";
 import { selectMutants } from "../mutants/all.ts";
 import { GUARANTEES } from "../mutants/guarantees.ts";
+import { readFile } from "../support/manual.ts";
 import { listTestsThatImport } from "../support/test-files.ts";
 
 const root = new URL("../../", import.meta.url);
-const reference = readFileSync(new URL("docs/reference/guarantees.md", root), "utf8");
+const reference = readFile("docs/reference/guarantees.md");
 const guarantees = reference.match(/(?<=^### ).*/gm) ?? [];
-const page = readFileSync(PAGE, "utf8");
+const page = readFile("docs/internals/guarantee-tests.md");
 const rows = readRows(page);
 const propertyFiles = listTestsThatImport("property.ts");
 

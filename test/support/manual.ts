@@ -7,7 +7,25 @@ import { marked, type Token } from "marked";
 
 export const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 
-export const readFile = (path: string): string => readFileSync(join(ROOT, path), "utf8");
+/** Reads a file of the repository. A Markdown page is unwrapped, so no test depends on its wrapping. */
+export function readFile(path: string): string {
+  return unwrapPage(path, readFileSync(join(ROOT, path), "utf8"));
+}
+
+/** Puts each paragraph and list item on one line, if `path` names a Markdown page. */
+export function unwrapPage(path: string, text: string): string {
+  if (!path.endsWith(".md")) return text;
+  let page = text;
+  for (const token of blocksOf(marked.lexer(text))) {
+    if (token.type !== "paragraph" && token.type !== "text") continue;
+    const lines: string[] = token.text.trim().split(/ *\n */);
+    if (lines.length === 1) continue;
+    // The lexer has removed the indentation of a list item and the markers of a quotation.
+    const wrapped = lines.map((line) => line.replace(/\W/g, "\\$&")).join(" *\n[ >]*");
+    page = page.replace(new RegExp(wrapped), () => lines.join(" "));
+  }
+  return page;
+}
 
 const PROGRAM = /^(npm|npx|node|tsx|vitest|tsoracle|yarn|pnpm|git|curl|docker|helm)\s/;
 

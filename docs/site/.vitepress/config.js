@@ -20,9 +20,9 @@ function readSections() {
 
 /** Returns the link with which each list item begins. */
 function findListedPages(markdown) {
-  const links = markdown.matchAll(/^ *(?:-|\d+\.) \[(.+?)\]\((.+?)\.md(#.+?)?\)/gm);
+  const links = markdown.matchAll(/^ *(?:-|\d+\.) \[([^\]]+)\]\((.+?)\.md(#.+?)?\)/gm);
   return [...links].map(([, text, path, anchor = ""]) => ({
-    text,
+    text: text.replace(/\s+/g, " "),
     link: join("/docs", path).replace(/README$/, "") + anchor,
   }));
 }

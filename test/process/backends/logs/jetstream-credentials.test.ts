@@ -8,6 +8,7 @@ import { connect, usernamePasswordAuthenticator } from "@nats-io/transport-node"
 import { describe, expect, onTestFinished, test } from "vitest";
 import { createJetStreamLog } from "../../../../src/backends/logs/jetstream/index.ts";
 import { expectSharedLog } from "../../../support/host-log/upgrade.ts";
+import { readFile } from "../../../support/manual.ts";
 import { reservePort } from "../../../support/processes/ports.ts";
 import { Processes } from "../../../support/processes/server-process.ts";
 import { isMissing, TOOLS_ENV } from "../../../support/tools.ts";
@@ -16,10 +17,7 @@ import { captureWarnings } from "../../../support/warnings.ts";
 
 const ENTRY = Uint8Array.of(1);
 const REFUSED = "Authorization Violation";
-const GUIDE = readFileSync(
-  new URL("../../../../docs/guides/jetstream.md", import.meta.url),
-  "utf8",
-);
+const GUIDE = readFile("docs/guides/jetstream.md");
 const SOURCES: [name: string, toCredentials: (read: () => string) => object][] = [
   [
     "an authenticator",

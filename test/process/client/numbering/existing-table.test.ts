@@ -140,8 +140,7 @@ describe.skipIf(isMissing("postgres"))("an existing table", () => {
     }
     await billing.issueWithCounter(await billing.draft(1));
     await billing.post(await billing.draft(1));
-    const [, order, nulls] =
-      /`(ORDER BY .*?)`,\s+first\s+deploy\s+it\s+with\s+`(.*?)`/.exec(page) ?? [];
+    const [, order, nulls] = /`(ORDER BY .*?)`, first deploy it with `(.*?)`/.exec(page) ?? [];
     const last = await postgres.sql(`SELECT invoice_no FROM vouchers ${order} ${nulls} LIMIT 1`);
     expect(last).toEqual([{ invoice_no: 1 }]);
   });

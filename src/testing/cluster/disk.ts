@@ -50,7 +50,9 @@ export class SimulatedDisk implements ObservedDisk {
   failing = false;
   /** Whether a fault has deleted its snapshots, and no new one covers the compacted log yet. */
   #lostSnapshots = false;
-  /** The IDs of the snapshots on the disk, if the latest start needed one and could use none. */
+  /** Whether the latest start needed a snapshot, and could use none. */
+  #startedWithoutSnapshot = false;
+  /** The IDs of the snapshots that were on the disk at such a start. */
   #unusableAtStart = new Set<string>();
   /** For a joining node, the configuration that a peer reported when it joined (rule M8). */
   introduction: Configuration | undefined;
@@ -135,6 +137,17 @@ export class SimulatedDisk implements ObservedDisk {
   beginReceiving(id: string): void {
     if (!this.#snapshots.has(id)) return;
     if (this.#unusableAtStart.delete(id)) this.#lostSnapshots = true;
+    this.dropSnapshot(id);
+  }
+
+  /**
+   * S3. Deletes a received snapshot that cannot be loaded. It may be the only one that covers the
+   * log, provided that a fault has damaged it and the process started without a snapshot.
+   */
+  dropUnloadable(id: string): void {
+    if (this.#startedWithoutSnapshot && this.#snapshots.get(id)?.isRotten === true) {
+      this.#lostSnapshots = true;
+    }
     this.dropSnapshot(id);
   }
 
@@ -266,6 +279,7 @@ export class SimulatedDisk implements ObservedDisk {
       if (meta !== snapshot && meta !== olderSnapshot) this.#snapshots.delete(meta.id);
     }
     if (this.lacksSnapshot) this.#lostSnapshots = true; // must be bit rot: `#checkSnapshot` passed
+    this.#startedWithoutSnapshot = this.lacksSnapshot;
     this.#unusableAtStart = new Set(this.lacksSnapshot ? this.#snapshots.keys() : []);
     return {
       node,

@@ -31,7 +31,7 @@ export interface StepResult {
 
 type SnapshotDisk = Pick<
   SimulatedDisk,
-  "addSnapshot" | "snapshotBytes" | "dropSnapshot" | "beginReceiving"
+  "addSnapshot" | "snapshotBytes" | "dropSnapshot" | "beginReceiving" | "dropUnloadable"
 >;
 
 export class SimulatedSnapshots {
@@ -99,6 +99,7 @@ export class SimulatedSnapshots {
       case "restore": {
         const bytes = this.#disk.snapshotBytes(step.meta.id);
         if (bytes === undefined || sha256(bytes) !== step.meta.sha256) {
+          this.#disk.dropUnloadable(step.meta.id);
           return { input: { type: "snapshot-refused", id: step.meta.id, reason: "disk" } };
         }
         return {

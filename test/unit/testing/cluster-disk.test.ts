@@ -207,6 +207,31 @@ describe("a download of the only snapshot on a simulated disk", () => {
     expect(() => work.carryOut({ type: "drop", id })).not.toThrow();
   });
 
+  function loadDamaged(device: SimulatedDisk): void {
+    device.rotSnapshot("flip");
+    const work = new SimulatedSnapshots(device, new ListMachine(), createPrng(1));
+    work.carryOut({ type: "restore", meta });
+  }
+
+  test("is deleted if it is damaged before a process without a state has loaded it", () => {
+    const device = compactedDisk();
+    device.loseSnapshots();
+    device.recover(node);
+    device.addSnapshot(meta, Buffer.from("true"));
+    // A write finds that the log is covered again.
+    device.begin({ seq: 2, image: device.image, ops: [] }, 0);
+    device.end();
+    loadDamaged(device);
+    expect(device.snapshots).toEqual([]);
+    expect(() => download(device)).not.toThrow();
+  });
+
+  test("must not be deleted as damaged if the process has started from that copy", () => {
+    const device = compactedDisk();
+    expect(device.recover(node).snapshot).toBe(meta);
+    expect(() => loadDamaged(device)).toThrow(/only if a snapshot on this disk covers it/);
+  });
+
   test("is a violation if the process has started from that copy", () => {
     const device = compactedDisk();
     expect(device.recover(node).snapshot).toBe(meta);

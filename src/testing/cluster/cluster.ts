@@ -330,6 +330,7 @@ export class Cluster {
     const process = this.#receiverAt(to);
     if (process === undefined) return this.#tracer?.received(to, traced, from, message, "dead");
     this.count(message.type, to);
+    this.traffic?.onArrival(process.node, message, process.turn.replica.state.promised);
     const accepted = process.receive(
       from,
       this.settings.encoded ? messageCodec.decode(messageCodec.encode(message)) : message,

@@ -1,7 +1,7 @@
 /** The simulator's check that a catch-up sends its data about once. */
 import { expect, test } from "vitest";
 import { type NodeId, slot } from "../../../src/lib/base/ids.ts";
-import { BALLOT_ZERO } from "../../../src/paxos/core/model/ballot.ts";
+import { BALLOT_ZERO, type Ballot } from "../../../src/paxos/core/model/ballot.ts";
 import { createEntry } from "../../../src/paxos/core/model/entry.ts";
 import type { PaxosMessage } from "../../../src/paxos/core/model/messages.ts";
 import { resolveCoreOptions } from "../../../src/paxos/core/model/options.ts";
@@ -28,6 +28,34 @@ test("a node must not repeat fetches that were answered in time", () => {
 test("a node must not keep giving up on sources that are equally slow each time", () => {
   expect(() => checkFetches([2, 3, 2, 3, 2], 1.4 * TIMEOUT_US)).toThrow("the missing bytes");
 });
+
+test("entries may be sent again if the node had promised a higher ballot when they arrived", () => {
+  expect(() => checkAccepts({ ...BALLOT_ZERO, round: 1 })).not.toThrow();
+});
+
+test("entries must not be sent again if the node could accept them", () => {
+  expect(() => checkAccepts(BALLOT_ZERO)).toThrow("the missing bytes");
+});
+
+/** Checks a catch-up in which the same accept reaches node 1 four times, while it has this promise. */
+function checkAccepts(promised: Ballot): void {
+  const node = 1 as NodeId;
+  const base = slot(1);
+  const traffic = new CatchUpTraffic(node, base, TIMEOUT_US);
+  const message: PaxosMessage = {
+    type: "accept",
+    ballot: BALLOT_ZERO,
+    base,
+    baseChain: 0,
+    entries: [ENTRY],
+    decidedThrough: base,
+  };
+  for (let sentAt = 0; sentAt < 4; sentAt++) {
+    traffic.onSend({ from: 2 as NodeId, to: node, message, sentAt, arrivesAt: sentAt });
+    traffic.onArrival(node, message, promised);
+  }
+  traffic.check(OPTIONS, 1);
+}
 
 /** Checks a catch-up in which node 1 fetches the same entry from each of these sources in turn. */
 function checkFetches(sources: readonly number[], takesUs: number): void {

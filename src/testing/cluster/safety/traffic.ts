@@ -1,5 +1,6 @@
 /** Checks that a catch-up sends its data about once. */
 import type { NodeId, Slot } from "../../../lib/base/ids.ts";
+import { type Ballot, compareBallots } from "../../../paxos/core/model/ballot.ts";
 import { type Entry, RECORD_OVERHEAD } from "../../../paxos/core/model/entry.ts";
 import type { PaxosMessage } from "../../../paxos/core/model/messages.ts";
 import type { CoreOptions } from "../../../paxos/core/model/options.ts";
@@ -32,6 +33,8 @@ export class CatchUpTraffic {
   readonly #lateReplies = new Map<NodeId, number>();
   #sent = 0;
   #missing = 0;
+  /** The bytes in accepts that arrived after the node had promised a higher ballot. */
+  #overtaken = 0;
 
   /**
    * @param decidedThrough the last decided entry that the node had before its catch-up
@@ -62,13 +65,23 @@ export class CatchUpTraffic {
   }
 
   /**
+   * F2, P1. A leader has a whole window of accepts in flight, which the node must reject if it has
+   * meanwhile promised a successor.
+   */
+  onArrival(to: NodeId, message: PaxosMessage, promised: Ballot): void {
+    if (to !== this.#node || message.type !== "accept") return;
+    if (compareBallots(message.ballot, promised) >= 0) return;
+    for (const { record } of message.entries) this.#overtaken += record.length;
+  }
+
+  /**
    * The node's start and each campaign may change the source of the data, and waste the message
    * that is in flight from the previous source.
    */
   check({ maxFetchBytes, maxEntryBytes }: CoreOptions, campaigns: number): void {
     const messageBytes = Math.max(maxFetchBytes, maxEntryBytes + RECORD_OVERHEAD);
     const allowed = SENT_PER_MISSING * this.#missing + (1 + campaigns) * messageBytes;
-    if (this.#sent <= allowed) return;
+    if (this.#sent - this.#overtaken <= allowed) return;
     throw new Violation("traffic", "a catch-up sends little more than the missing bytes", {
       node: this.#node,
       sent: this.#sent,

@@ -39,6 +39,14 @@ export interface SimulatedNode {
   isRetired: boolean;
 }
 
+/**
+ * S3. Whether a node needs a peer's snapshot. A process reads its own snapshots only at its start,
+ * so it has no use for a download of its predecessor that the log has reached since then.
+ */
+export function lacksState({ disk, process }: SimulatedNode): boolean {
+  return disk.lacksSnapshot || process?.turn.replica.state.snapshots.missing === true;
+}
+
 /** Callbacks into the code that uses the nodes and injects faults. */
 export interface ClusterHandlers {
   /** Creates an empty machine for a starting process. */

@@ -6,7 +6,7 @@
 import { invalidOption } from "../../lib/base/errors.ts";
 import { createPrng, type Prng } from "../../lib/base/prng.ts";
 import type { RequestNumber } from "../../paxos/core/model/effects.ts";
-import type { Cluster, SimulatedNode } from "./cluster.ts";
+import { type Cluster, lacksState, type SimulatedNode } from "./cluster.ts";
 import type { Fault, FaultKind, ScheduledFault } from "./fault.ts";
 import { changeMembers } from "./members.ts";
 import { Nemesis } from "./nemesis.ts";
@@ -274,7 +274,7 @@ export class Faults {
   #survivesLossAt(index: number): boolean {
     const { nodes } = this.#cluster;
     const isWithout = (node: SimulatedNode): boolean =>
-      node.index === index || node.disk.lacksSnapshot || node.disk.hasRot;
+      node.index === index || lacksState(node) || node.disk.hasRot;
     const others = nodes.filter((node) => !isWithout(node));
     if (others.length > nodes.length / 2) return true;
     const known = Math.max(0, ...others.map(({ disk }) => disk.image.decidedThrough));

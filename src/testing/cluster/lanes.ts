@@ -48,6 +48,11 @@ export class StalledLanes {
     }
   }
 
+  /** Whether a transfer lane to one of these nodes is stalled. */
+  stallsTransfersTo(nodes: readonly number[]): boolean {
+    return [...this.#stalls].some(({ to, lane }) => lane === "transfer" && nodes.includes(to));
+  }
+
   /** Whether this message is lost because its lane is stalled. */
   swallows(sender: SimulatedProcess, to: number, message: PaxosMessage): boolean {
     if (this.#stalls.size === 0) return false;

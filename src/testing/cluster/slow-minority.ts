@@ -15,12 +15,13 @@ export interface SlowMinorityParts {
   readonly prng: Prng;
   readonly electionUs: number;
   stepUntil(time: number): Generator<void, void, void>;
-  requireDecisions(nodes: readonly number[]): Generator<void, void, void>;
+  /** Serves a client of each of these nodes, and returns the longest wait for one answer. */
+  timeDecisions(nodes: readonly number[]): Generator<void, number, void>;
 }
 
 /** The majority must come to decide proposals without waiting for the slow link. */
 export function* requireFastMajority(parts: SlowMinorityParts): Generator<void, void, void> {
-  const { cluster, prng, electionUs, stepUntil, requireDecisions } = parts;
+  const { cluster, prng, electionUs, stepUntil, timeDecisions } = parts;
   const { leader, nodes, network } = cluster;
   if (leader === undefined || nodes.length < 3) return;
   const slow = [leader.index];
@@ -35,9 +36,7 @@ export function* requireFastMajority(parts: SlowMinorityParts): Generator<void, 
   const endsAt = cluster.now + slow.length ** 2 * LEAVES_WITHIN * electionUs;
   let fastSince = cluster.now;
   while (cluster.now < fastSince + STAYS * electionUs) {
-    const began = cluster.now;
-    yield* requireDecisions(fast);
-    const tookUs = cluster.now - began;
+    const tookUs = yield* timeDecisions(fast);
     if (tookUs >= roundTripUs) fastSince = cluster.now;
     if (fastSince > endsAt) {
       throw new Violation("liveness", "a fast majority serves fast", { slow, roundTripUs, tookUs });

@@ -8,6 +8,7 @@ import type { Prng } from "../../lib/base/prng.ts";
 import type { Leadership } from "../../log.ts";
 import { differingLimit, type OracleLimits } from "../../oracle/rules/limits.ts";
 import type { Settled, Answered as TurnAnswered } from "../../paxos/turn/actions.ts";
+import { isNotLeader, type Refused } from "../../server/shared/answer.ts";
 import type { Cluster } from "../cluster/cluster.ts";
 import { drawBetween } from "../cluster/network.ts";
 import { Violation } from "../cluster/observed.ts";
@@ -18,6 +19,7 @@ import type { RequestWatcher } from "../cluster/workload.ts";
 import {
   type Call,
   type CallResult,
+  mayHaveTakenEffect,
   OracleCallers,
   type StateSample,
   sampleState,
@@ -66,6 +68,7 @@ export class StackUsers implements ClusterUsers {
   #limits: OracleLimits | undefined;
   /** The number of times that the stored limits were raised. */
   raises = 0;
+  longestWaitUs = 0;
   readonly #orders = new Orders();
   /** The customers that a client knows to be in the ledger. */
   readonly #customers = new Set<number>();
@@ -186,6 +189,7 @@ export class StackUsers implements ClusterUsers {
   }
 
   probe(nodes: readonly number[], patienceUs: number): void {
+    this.longestWaitUs = 0;
     for (const node of nodes) this.#tasks.run(this.#probe(node, patienceUs));
   }
 
@@ -366,11 +370,14 @@ export class StackUsers implements ClusterUsers {
     const isSlow = this.#cluster.settings.slow !== undefined;
     const served = { timestamp: false, command: false };
     let node = home;
+    const call = this.#timeAnswers((request) =>
+      this.#call(node, ({ serving }) => request(serving)),
+    );
     for (;;) {
       let answer: unknown;
       await this.#waitAtMost(patienceUs, () =>
         this.callers.getBlocks(async (request) => {
-          const result = await this.#call(node, ({ serving }) => request(serving));
+          const result = await call(request);
           answer = result.answer;
           return result;
         }),
@@ -387,12 +394,27 @@ export class StackUsers implements ClusterUsers {
     }
     if (this.#probes === 1) {
       await this.#waitAtMost(patienceUs, async () => {
-        const call: Call = (request) => this.#call(node, ({ serving }) => request(serving));
         await this.claimants.retryEarlier(call);
         await this.sessions.retryEarlier(call);
       });
     }
     this.#probes -= 1;
+  }
+
+  /**
+   * Records in `longestWaitUs` how long one client's calls wait for a grant or a definite refusal. A
+   * call that ends otherwise, for example with a redirect, counts towards the wait of the next.
+   */
+  #timeAnswers(call: Call): Call {
+    let waitingSince: number | undefined;
+    return async (request) => {
+      const since = waitingSince ?? this.#cluster.now;
+      waitingSince = since;
+      const result = await call(request);
+      this.longestWaitUs = Math.max(this.longestWaitUs, this.#cluster.now - since);
+      if (isDefinite(result)) waitingSince = undefined;
+      return result;
+    };
   }
 
   /**
@@ -483,6 +505,15 @@ async function stateFromLog({ log, machine }: Host): Promise<StateSample | undef
     () => false, // no node leads
   );
   return isCurrent ? sampleState(machine.oracle.state) : undefined;
+}
+
+function isDefinite({ answer, fate }: CallResult<unknown>): boolean {
+  if (!isRefused(answer)) return isOk(answer);
+  return !isNotLeader(answer.failure) && !mayHaveTakenEffect(answer, fate);
+}
+
+function isRefused(answer: unknown): answer is Refused {
+  return typeof answer === "object" && answer !== null && "failure" in answer;
 }
 
 function isOk(answer: unknown): boolean {

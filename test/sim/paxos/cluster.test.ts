@@ -129,3 +129,48 @@ test("a healed node that slowly downloads a second snapshot is making progress",
   // The seed reaches its case only if one node is sent two snapshots.
   expect(Math.max(...[...downloads.values()].map(({ size }) => size))).toBeGreaterThanOrEqual(2);
 });
+
+test.each([914_001_701, 914_002_848])(
+  "S3: a node without a state downloads a snapshot again after its copy was damaged, seed %i",
+  (seed) => {
+    const advanced = new Set<string>();
+    let repeats = 0;
+    simulateCluster({
+      seed,
+      profile: "lanes",
+      trace: (event) => {
+        if (event.type !== "sent" || event.body.type !== "snapshot-request") return;
+        const { snapshot, position, length } = event.body;
+        const download = `${event.node} ${event.state?.boot} ${snapshot}`;
+        if (position > 0 && length > 1) advanced.add(download);
+        if (position === 0 && advanced.has(download)) repeats += 1;
+      },
+    });
+    expect(repeats, "downloads that began again").toBeGreaterThan(0);
+  },
+);
+
+test.each([914_000_148, 136_000_569])(
+  "C5: a healed quorum outlasts a source whose facts do not arrive, seed %i",
+  (seed) => {
+    const { settings, coreSettledMs } = simulateCluster({ seed, profile: "lanes" });
+    const electionUs =
+      resolveCoreOptions(settings.core).electionTicks * Math.max(...settings.ticksUs);
+    // Without a stalled source, the check allows 60 election timeouts.
+    expect(1_000 * coreSettledMs).toBeGreaterThan(60 * electionUs);
+  },
+);
+
+test("P1: a catch-up resends the window of a leader that has handed over", () => {
+  let isCatchingUp = false;
+  let rejections = 0;
+  simulateCluster({
+    seed: 914_002_345,
+    profile: "slow",
+    trace: (event) => {
+      isCatchingUp ||= event.type === "note" && event.what === "a node returns with a backlog";
+      if (isCatchingUp && event.type === "sent" && event.body.type === "reject") rejections += 1;
+    },
+  });
+  expect(rejections).toBeGreaterThanOrEqual(4);
+});

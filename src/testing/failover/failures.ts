@@ -1,11 +1,12 @@
 /** Tracks the failures that are armed in each simulated process, and injects them when due. */
+import { messageOf } from "../../lib/base/errors.ts";
 import {
   FAILPOINT_SITES,
   type FailpointName,
   type FailpointSite,
 } from "../../lib/base/failpoint-sites.ts";
 import type { FailpointResult } from "../../lib/base/failpoints.ts";
-import { canWait, createFailureError } from "../failpoints/arm.ts";
+import { canWait, createFailureError, quotesInjectedFailure } from "../failpoints/arm.ts";
 import type { FailurePlan, ScheduledFailure } from "../failpoints/schedule.ts";
 import type { VirtualProcess } from "./virtual-process.ts";
 
@@ -28,6 +29,8 @@ export class ProcessFailures {
   readonly #effects: FailureEffects;
   readonly #plans = new Map<VirtualProcess, FailurePlan[]>();
   readonly #stalled = new Set<() => void>();
+  /** The processes in which a failpoint has thrown an error. */
+  readonly #failed = new WeakSet<VirtualProcess>();
 
   constructor(effects: FailureEffects) {
     this.#effects = effects;
@@ -50,6 +53,11 @@ export class ProcessFailures {
   /** Releases all stalls. */
   release(): void {
     for (const release of [...this.#stalled]) release();
+  }
+
+  /** Whether `error` reports a failure that was injected into this process. */
+  explains(process: VirtualProcess, error: unknown): boolean {
+    return this.#failed.has(process) && quotesInjectedFailure(messageOf(error));
   }
 
   /** Called whenever a process reaches a failpoint. */
@@ -76,6 +84,7 @@ export class ProcessFailures {
         return afterDeath(site);
       case "throw":
       case "error":
+        this.#failed.add(process);
         return Promise.reject(createFailureError(failure));
       case "stall":
         return new Promise((resolve) => {

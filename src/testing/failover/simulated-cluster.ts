@@ -27,6 +27,7 @@ import { ClientWire, type ListeningNode, toCaller } from "./client-wire.ts";
 import { ProcessFailures } from "./failures.ts";
 import { extendTimers, IdleTimers, WALL_MS } from "./idle-timers.ts";
 import { endpointOf, peerAddress } from "./node.ts";
+import { strictness } from "./strictness.ts";
 import { armProcesses, VirtualProcess } from "./virtual-process.ts";
 
 /** The options that all simulated clusters have. */
@@ -101,6 +102,8 @@ const ABANDONED =
 export abstract class SimulatedCluster<Node> {
   /** The errors that caused nodes to exit. */
   readonly faults: string[] = [];
+  /** The entries of `faults` that an injected failure explains. */
+  readonly #injectedFaults = new Set<string>();
   #founders: readonly number[];
   readonly #timers = new IdleTimers();
   readonly #prng: Prng;
@@ -175,7 +178,7 @@ export abstract class SimulatedCluster<Node> {
       await this.serves();
       return this;
     } catch (error) {
-      await this.end();
+      await this.#stop();
       throw error;
     }
   }
@@ -493,18 +496,34 @@ export abstract class SimulatedCluster<Node> {
     }
   }
 
+  /** Empties `faults`, and returns those that no injected failure explains. @internal */
+  takeUnexpectedFaults(): readonly string[] {
+    return this.faults.splice(0).filter((fault) => !this.#injectedFaults.has(fault));
+  }
+
   /** Stops all nodes and clients. */
   async end(): Promise<void> {
+    if (this.#phase === "abandoned") return;
+    await this.#stop();
+    const unexpected = strictness.failsOnExit ? this.takeUnexpectedFaults() : [];
+    if (unexpected.length > 0) {
+      throw new Error(
+        `nodes exited unexpectedly. A test that expects this must remove these entries from faults:\n${unexpected.join("\n")}`,
+      );
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.end();
+  }
+
+  async #stop(): Promise<void> {
     if (this.#phase === "abandoned") return;
     this.#phase = "ended";
     this.#failures.clear();
     for (const client of this.#clients) await client.close();
     for (const id of this.ids) this.kill(id);
     this.#disarm();
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    await this.end();
   }
 
   /**
@@ -584,7 +603,9 @@ export abstract class SimulatedCluster<Node> {
   /** Stops a node after an error, as if its process had exited. */
   #onFault(id: number, process: VirtualProcess, error: unknown): void {
     if (process.isOver || this.#ending.has(process)) return;
-    this.faults.push(`node ${id} ended at ${Math.round(this.now)} ms: ${messageOf(error)}`);
+    const fault = `node ${id} ended at ${Math.round(this.now)} ms: ${messageOf(error)}`;
+    this.faults.push(fault);
+    if (this.#failures.explains(process, error)) this.#injectedFaults.add(fault);
     this.#ending.add(process);
     // A process that is shutting down still answers requests until it exits.
     this.#timers.after(EXIT_MS, () => this.#end(id, process, (disk) => disk.kill()));

@@ -56,6 +56,9 @@ property(
       }
       await cluster.pass(REDIAL_MS);
       for (const id of having("running")) expect(cluster.isRunning(id)).toBe(true);
+      // M10. An old node that did not answer stops once it hears of its successor.
+      const superseded = new RegExp(`^node [${having("silent").join("")}] .*SUPERSEDED`);
+      for (const fault of cluster.faults.splice(0)) expect(fault).toMatch(superseded);
     },
   ),
   { runs: 40 },
@@ -83,7 +86,7 @@ test("M10: a restored node that has served at its address no longer yields to ol
   for (const id of OTHERS) await cluster.deploy(id, machines);
   await expectToServe(cluster);
   await cluster.until("the old nodes stop", () => !OTHERS.some((id) => cluster.isRunning(id)));
-  expect(cluster.faults).toEqual(OTHERS.map(() => expect.stringContaining("SUPERSEDED")));
+  expect(cluster.faults.splice(0)).toEqual(OTHERS.map(() => expect.stringContaining("SUPERSEDED")));
 });
 
 test("M10: a restored node still yields after it was tried without peers", async () => {

@@ -1,5 +1,6 @@
 /** `simulateMachine` finds the bugs of a state machine, and passes a correct one. */
 import { describe, expect, test } from "vitest";
+import { InvariantViolation } from "../../../src/lib/base/invariant.ts";
 import type { SnapshotView, StateMachine } from "../../../src/log.ts";
 import {
   type MachineReport,
@@ -104,6 +105,15 @@ describe("simulateMachine finds a machine with a bug:", () => {
       ({ state }) => {
         if (state.sum > 20) throw new Error("the sum is too large");
       },
+    ],
+    "an assertion fails at its first snapshot": [
+      () =>
+        new (class extends Sum {
+          override capture(): SnapshotView {
+            throw new InvariantViolation("the sum can be captured");
+          }
+        })(),
+      /^does not hold: the sum can be captured$/,
     ],
     "its snapshots need promises": [
       () =>

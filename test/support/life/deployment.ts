@@ -259,6 +259,7 @@ export class Deployment {
       },
     );
     this.#outsiders.push(node);
+    node.done.catch((error: unknown) => this.cluster.faults.push(`an outsider ended: ${error}`));
     return node;
   }
 

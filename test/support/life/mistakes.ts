@@ -56,7 +56,7 @@ export async function restoreOneMember(life: Deployment, pod: number): Promise<v
       others,
       `only the majority runs after a start by ${starter}`,
     );
-    assert.equal(cluster.faults.splice(0).length, 1, "the restored pod reports its refusal");
+    assert.equal(takeRefusals(life, [pod]), 1, "the restored pod reports its refusal");
     await life.call();
   }
   // The refusal advises joining on an empty directory.
@@ -108,9 +108,20 @@ export async function startOldNodes(life: Deployment): Promise<void> {
     await stray.close();
     assert(cluster.isRunning(1), "old nodes do not stop their successor");
     for (const pod of old) life.takeDisk(pod);
-    cluster.faults.length = 0;
+    takeRefusals(life, old);
   };
   await resume(life, { ...(await restoreEnd(life, life.listVolumes(), "complete")), whileAlone });
+}
+
+/**
+ * Counts the exits since the last call. "Recovery and moves retire the old files" allows only
+ * refusals, and only by the given pods.
+ */
+function takeRefusals({ cluster }: Deployment, pods: readonly number[]): number {
+  const refusal = new RegExp(`^node [${pods.join("")}] ended at \\d+ ms: TSO_INVALID_OPTION`);
+  const faults = cluster.faults.splice(0);
+  for (const fault of faults) assert.match(fault, refusal);
+  return faults.length;
 }
 
 /** @param withArchive the pods whose archives are rolled back too */

@@ -4,6 +4,7 @@ import { defineMachine, table } from "../../../src/app/index.ts";
 import { nodeHealth } from "../../../src/server/rpc/readiness.ts";
 import { DiskCrashed } from "../../../src/testing/faulty-disk.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
+import { expectExit } from "../../support/exits.ts";
 
 const store = defineMachine({
   state: { rows: table<number, string>() },
@@ -68,6 +69,7 @@ test.each([false, true])(
     await node.close().catch((error: unknown) => expect(error).toBeInstanceOf(DiskCrashed));
     expect(signal.aborted).toBe(true);
     expect(cluster.now - beganAt).toBeLessThan(1_000);
+    await expectExit(cluster, "broken");
   },
 );
 

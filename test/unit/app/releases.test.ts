@@ -235,7 +235,7 @@ test("a node whose command was edited stops, because the majority agree with eac
   );
   await cluster.pass(10_000);
   expect(cluster.ids.filter((id) => cluster.isRunning(id))).toEqual([1, 3]);
-  expect(cluster.faults).toEqual([
+  expect(cluster.faults.splice(0)).toEqual([
     expect.stringMatching(/node 2 .*machine notes .*slots \d+ to \d+/),
   ]);
 });
@@ -260,7 +260,7 @@ test.each([1, 3])(
     for (const id of cluster.ids) cluster.kill(id);
     for (const id of cluster.ids) await cluster.deploy(id, numbering(true)).catch(() => undefined);
     await cluster.pass(10_000);
-    expect(cluster.faults).toEqual(
+    expect(cluster.faults.splice(0)).toEqual(
       cluster.ids.map(() => expect.stringContaining("allocated other numbers")),
     );
     for (const id of cluster.ids) await cluster.deploy(id, numbering(false));
@@ -325,7 +325,7 @@ test("a command that stores Date.now() is reported once two replicas have read d
     await node.machines.notes.add().catch(() => undefined);
     return listReports().length > 0;
   });
-  expect(listReports()).toContainEqual(
-    expect.stringMatching(/machine notes on node \d differs from node \d.*not deterministic/),
-  );
+  const report = /machine notes on node \d differs from node \d.*not deterministic/;
+  expect(listReports()).toContainEqual(expect.stringMatching(report));
+  for (const fault of cluster.faults.splice(0)) expect(fault).toMatch(report);
 });

@@ -6,6 +6,7 @@ import { addRecord, findRename } from "../../../src/machine/declared-tables.ts";
 import { Definition } from "../../../src/machine/definition.ts";
 import { Rows } from "../../../src/machine/tables/rows.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
+import { expectExit } from "../../support/exits.ts";
 import { createShop, type Shop } from "../../support/shop-releases.ts";
 
 const receipts = createShop({ receipts: "receipts" });
@@ -44,6 +45,7 @@ async function expectRefusal(cluster: Cluster, id: number, shop: Shop, message =
   const refusal = { status: "rejected", reason: { message: expect.stringMatching(message) } };
   expect(outcomes).toMatchObject([refusal, refusal]);
   await expect(node.done).rejects.toMatchObject({ code: "TSO_WRONG_FORMAT" });
+  await expectExit(cluster, message);
 }
 
 describe("a table with another name in the code", () => {
@@ -127,6 +129,7 @@ describe("a release that loses a table with rows and adds another", () => {
     for (let at = 0; at < 30; at++) await cluster.node(1).machines.shop.buy({ order: `${at}` });
     const node = cluster.node(await cluster.join({ shop: sales }));
     await expect(node.read(() => "served")).rejects.toThrow(REMEDIES);
+    await expectExit(cluster, REMEDIES);
   });
 
   test("runs with dropped, and its rollback finds the rows until the next version", async () => {

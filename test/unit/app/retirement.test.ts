@@ -22,6 +22,7 @@ import type { StateMachine } from "../../../src/log.ts";
 import { takeBlocks } from "../../../src/oracle/blocks.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
+import { expectExit } from "../../support/exits.ts";
 
 const orders = table<string, { number: bigint }>();
 function buy(state: { orders: Orders }, id: string, tx: Transaction): bigint {
@@ -139,16 +140,21 @@ describe("a retired machine", () => {
 });
 
 describe("a release is refused", () => {
-  async function expectRefusal(start: Promise<unknown>, message: RegExp) {
+  async function expectRefusal<M extends Machines>(
+    cluster: TestCluster<M>,
+    start: Promise<unknown>,
+    message: RegExp,
+  ) {
     const call = start.then((node) => (node as AppNode).read(() => undefined));
     await expect(call).rejects.toThrow(message);
+    await expectExit(cluster, message);
   }
 
   test.each([1, 60])("if it renames a machine with %i rows, and leaves no trace", async (count) => {
     await using cluster = await TestCluster.start({ machines: { shop }, nodes: 1, core });
     for (let id = 0; id < count; id++) await cluster.node(1).machines.shop.buy(`${id}`);
     const message = /machine shop.*old name back.*retired: \["shop"\]/;
-    await expectRefusal(cluster.deploy(1, { store: shop }), message);
+    await expectRefusal(cluster, cluster.deploy(1, { store: shop }), message);
     expect(await (await cluster.deploy(1, { shop })).machines.shop.buy("0")).toBe(1n);
   });
 
@@ -159,7 +165,7 @@ describe("a release is refused", () => {
       replication: "inputs",
     });
     await cluster.node(1).machines.trial.buy("a");
-    await expectRefusal(cluster.deploy(1, { shop }, RETIRED), /cannot be retired yet/);
+    await expectRefusal(cluster, cluster.deploy(1, { shop }, RETIRED), /cannot be retired yet/);
     expect(await (await cluster.deploy(1, both)).machines.shop.buy("b")).toBe(2n);
   });
 
@@ -178,7 +184,7 @@ describe("a release is refused", () => {
     for (let id = 0; id < count; id++) {
       await cluster.node(1).machines.trial.propose(Buffer.from("x"));
     }
-    await expectRefusal(cluster.deploy(1, { shop }, RETIRED), /hand-written/);
+    await expectRefusal(cluster, cluster.deploy(1, { shop }, RETIRED), /hand-written/);
     await (await cluster.deploy(1, { shop, trial })).read(ignore);
   });
 });

@@ -1,8 +1,12 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { InvariantViolation } from "../../../src/lib/base/invariant.ts";
 import { FailoverCluster } from "../../../src/testing/failover/cluster.ts";
 import { simulateFailover } from "../../../src/testing/failover/simulation.ts";
 import { formatSteps, parseSteps } from "../../../src/testing/failover/steps.ts";
+import { strictness } from "../../../src/testing/failover/strictness.ts";
+import { createFailureError, quotesInjectedFailure } from "../../../src/testing/failpoints/arm.ts";
 import { Ledger } from "../../../src/testing/stack/ledger.ts";
+import { expectExit } from "../../support/exits.ts";
 
 const invalid = (message: RegExp) =>
   expect.objectContaining({ code: "TSO_INVALID_OPTION", message: expect.stringMatching(message) });
@@ -45,6 +49,7 @@ describe("a cluster in one process", () => {
       await expect(cluster.serves()).rejects.toThrow(
         /timed out after 120 s waiting until: a node is serving\nnode \d ended at \d+ ms: not written yet/,
       );
+      await expectExit(cluster, "not written yet");
     } finally {
       await cluster.end();
     }
@@ -126,5 +131,56 @@ describe("steps", () => {
     );
     expect(report.violations).toEqual([]);
     expect(report.calls.refused).toBe(1);
+  });
+});
+
+describe("a node that exits", () => {
+  /** Makes the next snapshot of any node's ledger fail. */
+  function plantBug(error: Error): void {
+    const capture = vi.spyOn(Ledger.prototype, "capture").mockImplementationOnce(() => {
+      throw error;
+    });
+    onTestFinished(() => capture.mockRestore());
+  }
+
+  /** Starts a cluster, and waits until a node has exited at its first snapshot. */
+  async function startAndLoseNode() {
+    plantBug(new InvariantViolation("the ledger can be captured"));
+    const machines = () => ({ ledger: new Ledger() });
+    const cluster = await FailoverCluster.start({ machines, core: { snapshotEntries: 2 } });
+    await cluster.client().getSeq("orders");
+    await cluster.until("a node exits", () => cluster.faults.length > 0);
+    return cluster;
+  }
+
+  test.each([
+    ["a failed assertion", new InvariantViolation("the ledger can be captured")],
+    ["a failure that was not injected into it", new Error("planned failure at log/after-write")],
+  ])("of %s is a violation of a failover, although it is restarted", async (_, bug) => {
+    plantBug(bug);
+    const calls = "ask invoice; ask block; pass 50;".repeat(12);
+    const { violations } = await simulateFailover(`${calls} pass 500`);
+    expect(violations).toEqual([expect.stringContaining(bug.message)]);
+  });
+
+  test("of a failed assertion is not excused by an injected failure that it quotes", () => {
+    const { message } = createFailureError({ site: "log/after-write", action: "error" });
+    const violation = new InvariantViolation("a failed write is reported", { error: message });
+    expect([message, violation.message].map(quotesInjectedFailure)).toEqual([true, false]);
+  });
+
+  test("fails the end of a cluster in this project's tests", async () => {
+    const cluster = await startAndLoseNode();
+    await expect(cluster.end()).rejects.toThrow("the ledger can be captured");
+  });
+
+  test("is only listed in the faults of a user's cluster", async () => {
+    strictness.failsOnExit = false;
+    onTestFinished(() => {
+      strictness.failsOnExit = true;
+    });
+    const cluster = await startAndLoseNode();
+    await cluster.end();
+    expect(cluster.faults).toEqual([expect.stringContaining("the ledger can be captured")]);
   });
 });

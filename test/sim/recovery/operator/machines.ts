@@ -1,5 +1,6 @@
 /** Five machines that run the real wiring of `tsoracle serve paxos`, under a supervisor. */
 
+import assert from "node:assert/strict";
 import { openNode } from "../../../../src/cli/serve/cluster-node.ts";
 import { resolveMembership } from "../../../../src/cli/serve/membership.ts";
 import type { ServePaxosFlags } from "../../../../src/cli/serve/options.ts";
@@ -40,7 +41,7 @@ export class Machines extends SimulatedCluster<Server> {
   /** What the supervisor of each machine keeps running. */
   readonly services = new Map<number, Service>();
   /** The errors, other than refusals, with which processes have exited. */
-  readonly bugs: unknown[] = [];
+  readonly #bugs: unknown[] = [];
   /** The machines whose process has exited since the operator last started it. */
   readonly #exited = new Set<number>();
   readonly #cuts: { readonly ends: readonly number[]; readonly restore: () => void }[] = [];
@@ -108,6 +109,13 @@ export class Machines extends SimulatedCluster<Server> {
     );
   }
 
+  /** Stops all machines, and fails if a process has exited with anything but a refusal. */
+  override async end(): Promise<void> {
+    this.faults.length = 0; // `#bugs` has those that are not refusals.
+    await super.end();
+    assert.deepEqual(this.#bugs, []);
+  }
+
   protected async open(id: number, surroundings: Surroundings) {
     const { disk, timers, clock, onEnd } = surroundings;
     const service = this.services.get(id) ?? {};
@@ -117,7 +125,7 @@ export class Machines extends SimulatedCluster<Server> {
     });
     const exit = (error: unknown): void => {
       if (isOver) return;
-      if (!isRefusal(error)) this.bugs.push(error);
+      if (!isRefusal(error)) this.#bugs.push(error);
       this.#exited.add(id);
       surroundings.onFault(error);
       this.timers.after(RESTART_MS, () => {

@@ -41,7 +41,6 @@ export class Trial {
     await Promise.all([...machines.services].map(([id, service]) => machines.start(id, service)));
     await this.#settle();
     const serves = (await this.#serves(original)) && servesBefore;
-    assert.deepEqual(machines.bugs, []);
 
     if (new Set(this.#received).size < this.#received.length) {
       return serves ? "repeats" : "repeats+stops";

@@ -183,7 +183,7 @@ export class StressedNodes implements StruckNodes {
       await armed.order({ type: "disarm" });
       if (isFatal && armed.hasHappened) {
         await until(`node ${node} ends`, () => armed.running.isOver || undefined);
-        await this.#cluster.ended(node);
+        armed.checkEnd(await this.#cluster.ended(node));
         this.#cluster.restart(node, CLOCK);
       } else if (isFatal) {
         this.#cluster.node(node).mayEnd = false;

@@ -211,24 +211,15 @@ class ClusterInjection {
     }
   }
 
-  /**
-   * Accepts the end of a node that was stopped or whose injected failure is fatal, with the exit
-   * code or signal that this explains.
-   */
-  #checkEnd(node: NodeNumber, { code, signal, stderr }: Ended): void {
-    const isBroken = this.#armed.get(node)?.hasHappened === true && isFatal(this.#injection);
-    const isKilled =
-      signal === "SIGKILL" &&
-      (this.#stopped.has(node) || this.#injection.failure.action === "kill");
-    if (
-      (isBroken || this.#stopped.has(node)) &&
-      (isKilled || code === 0 || (code === 1 && isBroken))
-    ) {
-      return;
+  /** Accepts the end of a node that was stopped, or that its injected failure has ended. */
+  #checkEnd(node: NodeNumber, ended: Ended): void {
+    const { code, signal, stderr } = ended;
+    if (this.#stopped.has(node) && (signal === "SIGKILL" || code === 0)) return;
+    const armed = this.#armed.get(node);
+    if (armed === undefined) {
+      throw new Error(`node ${node} ended with ${signal ?? code} after a signal:\n${stderr}`);
     }
-    throw new Error(
-      `node ${node} ended with ${signal ?? code}, which no failure explains:\n${stderr}`,
-    );
+    armed.checkEnd(ended);
   }
 }
 

@@ -29,7 +29,7 @@ export async function formCluster(
   await armed.order({ type: "release" });
   await armed.order({ type: "disarm" });
   if (armed.isEnding) {
-    await cluster.ended(victim);
+    armed.checkEnd(await cluster.ended(victim));
     cluster.restart(victim);
   }
   cluster.node(victim).mayEnd = false;

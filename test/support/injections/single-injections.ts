@@ -29,18 +29,11 @@ export async function injectIntoSingleNode(
 
   // A fatal failure ends the server; otherwise it is stopped here.
   if (!isBroken && !node.isStopped) node.stop(prng.pick(["SIGKILL", "SIGTERM"]));
-  const { code, signal, stderr } = await until("the server ends", () =>
+  const ended = await until("the server ends", () =>
     armed.running.isOver ? node.server.process.ended : undefined,
   );
-  const isExplained =
-    signal === "SIGKILL"
-      ? node.isStopped || injection.failure.action === "kill"
-      : code === 0 || (code === 1 && isBroken);
-  if (!isExplained) {
-    throw new Error(
-      `the server ended with ${signal ?? code}, which no failure explains:\n${stderr}`,
-    );
-  }
+  const isStopped = node.isStopped && (ended.signal === "SIGKILL" || ended.code === 0);
+  if (!isStopped) armed.checkEnd(ended);
   node.server.launch();
   const servedAgainMs = await timed(() => run.progress());
   await run.settle();

@@ -3,11 +3,12 @@
  * to `failing-node.js` and reading its reports.
  */
 import type { FailpointName } from "../../../../src/lib/base/failpoint-sites.ts";
+import { quotesInjectedFailure } from "../../../../src/testing/failpoints/arm.ts";
 import {
   formatFailures,
   type ScheduledFailure,
 } from "../../../../src/testing/failpoints/schedule.ts";
-import { logLines, type Running } from "../server-process.ts";
+import { type Ended, logLines, type Running } from "../server-process.ts";
 
 export interface ArmOrder {
   readonly type: "arm";
@@ -88,10 +89,16 @@ export class ArmedNode {
 
   /** Whether the process has exited, or has logged a fatal error. */
   get isEnding(): boolean {
-    return (
-      this.running.isOver ||
-      this.#lines().some(({ event }) => event === "node-failed" || event === "server-failed")
-    );
+    return this.running.isOver || this.#fatalError !== undefined;
+  }
+
+  /** @throws Error unless the injected failure has ended the process, and not a bug that it revealed */
+  checkEnd({ code, signal, stderr }: Ended): void {
+    const isKilled = signal === "SIGKILL" && this.failure.action === "kill";
+    // A process that fails during its start only prints the error.
+    const hasFailed = code === 1 && quotesInjectedFailure(this.#fatalError ?? stderr);
+    if (this.hasHappened && (isKilled || hasFailed)) return;
+    throw new Error(`a node ended with ${signal ?? code}, which no failure explains:\n${stderr}`);
   }
 
   /**
@@ -106,6 +113,13 @@ export class ArmedNode {
     if (last !== undefined) return last;
     const happened = lines.filter(({ failpoints }) => failpoints === "happened");
     return { reached: Number(happened.at(-1)?.["reached"] ?? 0), happened: happened.length };
+  }
+
+  get #fatalError(): string | undefined {
+    const line = this.#lines().find(
+      ({ event }) => event === "node-failed" || event === "server-failed",
+    );
+    return line && String(line["error"]);
   }
 
   #lines(from = this.#from): ReturnType<typeof logLines> {

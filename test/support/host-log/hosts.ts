@@ -124,7 +124,10 @@ export class Hosts {
       },
       timers,
     );
-    return { log, oracle, journal, server, issue: createIssue(log) };
+    // The server also fails when its log is closed, but `log.done` has resolved by then.
+    const done = Promise.race([log.done, server.done]);
+    done.catch(() => undefined); // A test of one failure awaits `log.done` instead.
+    return { log, oracle, journal, server, done, issue: createIssue(log) };
   }
 
   /** Starts a host that has defined machines alongside its journal. */
@@ -151,7 +154,8 @@ export class Hosts {
       logger: silentLogger,
       ...SHORT_WINDOWS,
     });
-    return { log, oracle, journal, server: app.server, issue: createIssue(log), app };
+    const { server, done } = app;
+    return { log, oracle, journal, server, done, issue: createIssue(log), app };
   }
 
   /** Appends entries as a writer that does not use tsoracle, and returns the last position. */

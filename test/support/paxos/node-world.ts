@@ -77,6 +77,9 @@ export class NodeWorld {
   readonly ids: readonly NodeId[];
   readonly #disks = new Map<NodeId, FaultyDisk>();
   readonly #running = new Map<NodeId, RunningNode>();
+  /** The errors with which nodes have stopped, unless the test expects them. */
+  readonly #failures = new Map<PaxosNode, unknown>();
+  readonly #mayFail = new WeakSet<PaxosNode>();
 
   /** @param delayMaxMs the longest time that a message takes */
   constructor(nodes = 3, delayMaxMs = 0) {
@@ -152,14 +155,25 @@ export class NodeWorld {
       logger: this.#logger(id),
       ...options,
     });
+    node.done.catch((error: unknown) => {
+      if (!this.#mayFail.has(node)) this.#failures.set(node, error);
+    });
     const running = { node, machine, storage };
     this.#running.set(id as NodeId, running);
     return running;
   }
 
+  /** Allows a node to stop with an error, which otherwise fails `end`. Returns its `done`. */
+  expectFailure(node: PaxosNode): Promise<void> {
+    this.#mayFail.add(node);
+    this.#failures.delete(node);
+    return node.done;
+  }
+
   /** Cuts the power of a node. Its next start finds what the disk kept. */
   crash(id: number, cut: PowerCut = "drops"): void {
     const { node } = this.running(id);
+    this.#mayFail.add(node);
     this.network.kill(addressOf(id));
     this.#disks.set(id as NodeId, this.disk(id).powerCut(cut));
     this.#running.delete(id as NodeId);
@@ -204,8 +218,18 @@ export class NodeWorld {
     await this.until("time passes", () => this.timers.now() >= endsAt);
   }
 
+  /** Closes all nodes, and fails if one has stopped unexpectedly. */
   async end(): Promise<void> {
     for (const { node } of this.#running.values()) await node.close();
+    this.checkNodes();
+  }
+
+  /** @throws Error if a node has stopped with an error that the test does not expect */
+  checkNodes(): void {
+    const [failure] = this.#failures;
+    if (failure === undefined) return;
+    const [{ node }, cause] = failure;
+    throw new Error(`node ${node} stopped unexpectedly: ${cause}`, { cause });
   }
 
   #report(): string {

@@ -76,7 +76,7 @@ test("a node reports its fault, and another leads, although a write hangs", asyn
   void node.propose(encodeUtf8("stuck"));
   await turns(10);
   stuck[0]?.();
-  await expect(node.done).rejects.toThrow("the host's machine has a bug");
+  await expect(world.expectFailure(node)).rejects.toThrow("the host's machine has a bug");
   expect(node.status()).toMatchObject({ role: "stopped", epoch: undefined });
   expect(stuck, "one write is in flight still").toHaveLength(2);
   world.disk(1).before = undefined;
@@ -137,7 +137,7 @@ test("the directory is free though the transport failed to close", async () => {
   await world.apply("one");
   world.forget(1);
   await expect(node.close()).rejects.toThrow("the socket was gone");
-  await expect(node.done).rejects.toThrow("the socket was gone");
+  await expect(world.expectFailure(node)).rejects.toThrow("the socket was gone");
   const again = await openWal({ directory: "/data", node: 1, disk: world.disk(1) });
   await again.close();
 });

@@ -268,7 +268,7 @@ describe("a node whose disk fails", () => {
       };
       const outcome = await node.propose(encodeUtf8("doubtful"));
       expect(outcome).toEqual({ type: "unknown", reason: "closed" });
-      await expect(node.done).rejects.toThrow(/TSO_STORAGE: .*EIO/);
+      await expect(world.expectFailure(node)).rejects.toThrow(/TSO_STORAGE: .*EIO/);
       expect(node.status()).toMatchObject({
         role: "stopped",
         epoch: undefined,
@@ -305,7 +305,7 @@ describe("a node whose disk fails", () => {
       Array.from({ length: 600 }, () => node.propose(new Uint8Array(1_000))),
     );
     expect(outcomes.some(({ type }) => type === "unknown")).toBe(true);
-    await expect(node.done).rejects.toThrow(/TSO_STORAGE: .*ENOSPC/);
+    await expect(world.expectFailure(node)).rejects.toThrow(/TSO_STORAGE: .*ENOSPC/);
     world.crash(1);
     await world.start(1);
     await world.apply("after");
@@ -325,6 +325,7 @@ describe("a node whose disk fails", () => {
     };
     await node.propose(encodeUtf8("doubtful"));
     await following;
+    await expect(world.expectFailure(node)).rejects.toThrow("EIO");
     expect(roles).toEqual(["unknown", "leader"]);
     for await (const { role } of node.leadership()) expect.unreachable(role);
   });
@@ -335,7 +336,7 @@ describe("a bug", () => {
     await world.startAll();
     const { node } = await world.leader();
     void node.propose(encodeUtf8("throw"));
-    await expect(node.done).rejects.toThrow("the host's machine has a bug");
+    await expect(world.expectFailure(node)).rejects.toThrow("the host's machine has a bug");
     world.forget(node.node);
     const { node: successor } =
       (await world.until("its successor stops too", () =>
@@ -343,7 +344,7 @@ describe("a bug", () => {
           .map((id) => world.isRunning(id) && world.running(id))
           .find((each) => each && each.node.status().role === "stopped"),
       )) || expect.unreachable();
-    await expect(successor.done).rejects.toThrow("the host's machine has a bug");
+    await expect(world.expectFailure(successor)).rejects.toThrow("the host's machine has a bug");
   });
 
   test.each([
@@ -358,7 +359,7 @@ describe("a bug", () => {
       await world.apply("before");
       Object.assign(machine, { apply: () => returned });
       void node.propose(encodeUtf8("next"));
-      await expect(node.done).rejects.toThrow(
+      await expect(world.expectFailure(node)).rejects.toThrow(
         `the state machine returned ${kind} for entry 4 instead of a Uint8Array`,
       );
     },
@@ -382,7 +383,7 @@ describe("a bug", () => {
       return effects;
     });
     void node.propose(encodeUtf8("one too many"));
-    await expect(node.done).rejects.toThrow("does not hold: the log is short");
+    await expect(world.expectFailure(node)).rejects.toThrow("does not hold: the log is short");
     vi.restoreAllMocks();
     const [name] = await readdir(dumpDirectory);
     expect(name).toBe("paxos-run-node-1-boot-1.bin");
@@ -467,7 +468,9 @@ describe("a node that cannot take part reports why, and does no harm:", () => {
     world.crash(3);
     world.setDisk(3, new FaultyDisk());
     const { node } = await world.start(3);
-    await expect(node.done).rejects.toThrow(/TSO_INVALID_OPTION: .*node 3.*another disk/);
+    await expect(world.expectFailure(node)).rejects.toThrow(
+      /TSO_INVALID_OPTION: .*node 3.*another disk/,
+    );
     world.forget(3);
     await world.apply("after");
     expect(await converged()).toEqual(["before", "after"]);
@@ -529,7 +532,7 @@ describe("a node that cannot take part reports why, and does no harm:", () => {
     await world.apply("before");
     const peers = [...world.peers, { id: 4, address: "node-4:7000" }];
     const { node } = await world.start(4, { peers });
-    await expect(node.done).rejects.toThrow(
+    await expect(world.expectFailure(node)).rejects.toThrow(
       /the peers have formed cluster [0-9a-f]{32}, and node 4 is not one of its founders: to add the node, start it on an empty directory with --join/,
     );
     world.forget(4);

@@ -49,6 +49,7 @@ property(
   fc.asyncProperty(fc.noBias(anyCase), async (drawn) => {
     const world = new NodeWorld();
     await checkRecovery(world, drawn).finally(() => world.timers.freeze());
+    world.checkNodes();
   }),
   { runs: 6, quickRuns: 6 },
 );
@@ -89,7 +90,7 @@ async function checkRecovery(world: NodeWorld, drawn: Case): Promise<void> {
     const { node } = world.running(id);
     await world.pass(100);
     expect(node.status().role, "an old node stops").toBe("stopped");
-    await expect(node.done).rejects.toThrow("SUPERSEDED");
+    await expect(world.expectFailure(node)).rejects.toThrow("SUPERSEDED");
     world.crash(id);
     await expect(world.start(id)).rejects.toThrow("SUPERSEDED");
   }

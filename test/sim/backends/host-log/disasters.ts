@@ -109,17 +109,22 @@ export async function simulateDisasters(
     const isKept = disaster.loses === "nothing" || disaster.witnesses !== "none";
     if (isBackup ? isUnwarned && aftermath.isEvident : isKept) expect(stored).toContain(before);
   }
+  expect(run.failures).toEqual([]);
 }
 
 class Run {
   nodes!: [leader: Running, follower: Running, laggard: Running];
   /** The operator's own records: every number that a caller has received. */
   readonly numbers: number[] = [];
+  /** The errors that have stopped nodes, unless they report a loss that did occur. */
+  readonly failures: unknown[] = [];
   readonly #hosts: Hosts;
   readonly #reached: Reached;
   #inFlight: (LateAppend & { readonly land: () => Promise<void> }) | undefined;
   #last = { timestamp: 0n, epoch: 0n, token: 0 };
   #names = 0;
+  /** The processes under which the log has lost entries. */
+  readonly #witnesses = new WeakSet<FaultyProcess>();
 
   constructor(hosts: Hosts, reached: Reached) {
     this.#reached = reached;
@@ -129,10 +134,13 @@ class Run {
   async start(init: boolean): Promise<void> {
     const startNode = async (): Promise<Running> => {
       const process = new FaultyProcess(this.#hosts);
-      return {
-        process,
-        host: await this.#hosts.start({ ...OPTIONS, init, backend: process }, process),
-      };
+      const host = await this.#hosts.start({ ...OPTIONS, init, backend: process }, process);
+      host.done.catch((error: unknown) => {
+        // "A host's log applies each entry once": nodes stop when they notice that it is not durable.
+        const isNoticed = this.#witnesses.has(process) && String(error).includes("TSO_STORAGE");
+        if (!isNoticed) this.failures.push(error);
+      });
+      return { process, host };
     };
     this.nodes = [await startNode(), await startNode(), await startNode()];
     await this.nodes[0].host.log.lead();
@@ -304,6 +312,7 @@ class Run {
   #failOver({ loses, reusesPositions }: Disaster, kept: number): void {
     const { log, backend } = this.#hosts;
     if (loses === "nothing") return;
+    for (const { process } of this.nodes) this.#witnesses.add(process);
     log.loseAfter(loses === "log" ? 0 : kept, {
       reusesPositions: reusesPositions || backend.isConsecutive,
     });

@@ -2,6 +2,7 @@
  * Three nodes serve on a shared log, through pauses, repeated appends and takeovers. The other writer
  * edits and deletes its entries, the log may suffer further damage, and all nodes are then killed.
  */
+import assert from "node:assert/strict";
 import { defineMachine, embedMachines, table } from "../../../../src/app/index.ts";
 import { type Body, decodeRecord, isRecord } from "../../../../src/backends/host-log/record.ts";
 import type { Progress } from "../../../../src/backends/host-log/replica.ts";
@@ -82,7 +83,9 @@ export async function simulateSharedLog(
     allowOutdatedSnapshot: true,
     hostEntriesFrom: site.witness === undefined ? progress.position + 1 : hosts.log.last + 1,
   });
-  return { ...(await site.audit()), isUnanchored, report: report.join("\n") };
+  const audited = await site.audit();
+  assert.deepEqual(site.failures, [], "no node stops on an intact log");
+  return { ...audited, isUnanchored, report: report.join("\n") };
 }
 
 type Node = Awaited<ReturnType<Site["start"]>>;
@@ -98,6 +101,8 @@ interface Answer {
 class Site {
   /** A backup from within a tail that the log has lost. */
   witness: Uint8Array | undefined;
+  /** The errors that have stopped nodes, unless they report a change that did occur. */
+  readonly failures: unknown[] = [];
   readonly #hosts: Hosts;
   readonly #damage: Damage;
   readonly #partBytes: number | undefined;
@@ -105,6 +110,8 @@ class Site {
   readonly #answers: Answer[] = [];
   #nodes: Node[] = [];
   #orders = 0;
+  /** Whether the log has changed or lost an entry before the recovery. */
+  #isLogChanged = false;
 
   constructor(hosts: Hosts, damage: Damage) {
     this.#hosts = hosts;
@@ -120,6 +127,11 @@ class Site {
       { ...OPTIONS, init, backend: process },
       { timers: process.timers, partBytes: this.#partBytes },
     );
+    host.done.catch((error: unknown) => {
+      // "A host's log applies each entry once": nodes stop when they notice that it has changed.
+      const isNoticed = this.#isLogChanged && String(error).includes("TSO_STORAGE");
+      if (!isNoticed) this.failures.push(error);
+    });
     return { process, ...host };
   }
 
@@ -167,6 +179,7 @@ class Site {
   /** Compares a node that starts after the recovery with what the callers were told. */
   async audit() {
     const answers = this.#answers;
+    this.#isLogChanged = false;
     const { app, journal } = await this.start();
     const rows = await app.read((views) =>
       [...views.ledger.rows.entries()].map(([id, { order, after }]) => ({ id, order, after })),
@@ -276,6 +289,7 @@ class Site {
     const lost = log.entries.filter(({ position, bytes }) => position > kept && isRecord(bytes));
     const reusesPositions = hosts.backend.isConsecutive === true || prng.chance(0.3);
     log.loseAfter(kept, { reusesPositions });
+    this.#isLogChanged = true;
     await this.#replaceNodes();
     await this.#serve(1 + prng.below(8));
     for (const { bytes } of lost.slice(prng.below(lost.length + 1))) {
@@ -303,7 +317,9 @@ class Site {
   #eraseNewestEvent(): void {
     const { log, prng } = this.#hosts;
     const newest = log.entries.findLast(({ bytes }) => !isRecord(bytes));
-    if (newest !== undefined) erase(log, newest.position, prng.pick(ERASURES));
+    if (newest === undefined) return;
+    erase(log, newest.position, prng.pick(ERASURES));
+    this.#isLogChanged = true;
   }
 }
 

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { decodeUtf8Strict, encodeUtf8 } from "../../../../src/lib/base/encoding/bytes.ts";
 import { OracleError } from "../../../../src/lib/base/errors.ts";
+import { InvariantViolation } from "../../../../src/lib/base/invariant.ts";
 import type { Prng } from "../../../../src/lib/base/prng.ts";
 import type { AppliedAt, RestoreSink, SnapshotView, StateMachine } from "../../../../src/log.ts";
 import { compareBallots } from "../../../../src/paxos/core/model/ballot.ts";
@@ -199,6 +200,12 @@ export class Probe implements StateMachine {
       const order = compareBallots(accepted, message.ballot) || last - message.through;
       assert(order >= 0, "entries are durable when they are acknowledged");
     }
+  }
+
+  /** Whether `error` reports an injected failure that permits the node to stop. */
+  explains(error: unknown): boolean {
+    if (this.stop === "forbidden" || error instanceof InvariantViolation) return false;
+    return /\w+ failed: (ENOSPC|EIO): \/data/.test(String(error));
   }
 
   async #operate<T>(operation: OperationFault["operation"], run: () => Promise<T>): Promise<T> {

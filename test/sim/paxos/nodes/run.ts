@@ -1,7 +1,8 @@
 /** Runs one case on a `NodeWorld`. */
 import assert from "node:assert/strict";
+import { OracleError } from "../../../../src/lib/base/errors.ts";
 import type { NodeId } from "../../../../src/lib/base/ids.ts";
-import { InvariantViolation, unreachable } from "../../../../src/lib/base/invariant.ts";
+import { unreachable } from "../../../../src/lib/base/invariant.ts";
 import { createPrng, type Prng } from "../../../../src/lib/base/prng.ts";
 import { openWal } from "../../../../src/paxos/storage/wal.ts";
 import { FaultyDisk, type PowerCut } from "../../../../src/testing/faulty-disk.ts";
@@ -242,8 +243,14 @@ class Run implements Surroundings {
     if (this.#case.nodes === 1 || id > this.#case.nodes) return;
     this.#crash(place, 0);
     const own = world.disk(id);
-    world.setDisk(id, new FaultyDisk());
-    const { storage } = await world.start(id);
+    const empty = new FaultyDisk();
+    world.setDisk(id, empty);
+    const { node, storage } = await world.start(id);
+    world.expectFailure(node).catch((error: unknown) => {
+      // I1. The members refuse a founder that has another disk.
+      const isRefused = error instanceof OracleError && error.code === "TSO_INVALID_OPTION";
+      if (!isRefused && world.disk(id) === empty) this.history.report(error);
+    });
     await this.#serve(ms);
     assert(storage.founding.type !== "formed", "an empty disk does not take a member's place");
     world.crash(id);
@@ -282,9 +289,9 @@ class Run implements Surroundings {
       : world.start(id, { ...options, init: nodes === 1 && place.caller === undefined }));
     place.caller = new Caller(this, node, probe);
     place.caller.watchLeadership().catch(history.report);
-    node.done.catch((error: unknown) => {
+    world.expectFailure(node).catch((error: unknown) => {
       if (!isPowered()) return;
-      if (probe.stop === "forbidden" || error instanceof InvariantViolation) history.report(error);
+      if (!probe.explains(error)) history.report(error);
       // The process lingers, so that anything that it still does is noticed.
       world.timers.after(30, crash);
     });

@@ -106,7 +106,7 @@ test("an error in a machine stops the node, and the error names channel and entr
   for (const id of world.ids) await start(id);
   const { node } = await world.leader();
   void (await lead()).propose(encodeUtf8("throw"));
-  await expect(node.done).rejects.toThrow(
+  await expect(world.expectFailure(node)).rejects.toThrow(
     /a machine applies every entry \{"channel":"app","slot":\d+,"error":"this machine has a bug"\}/,
   );
 });

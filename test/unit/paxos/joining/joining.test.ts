@@ -131,7 +131,7 @@ describe("a new machine", () => {
     await world.until("it knows", () => !node.status().members.some(({ id }) => id === 4));
     world.crash(4);
     await joining(4);
-    await expect(world.running(4).node.done).rejects.toThrow(
+    await expect(world.expectFailure(world.running(4).node)).rejects.toThrow(
       /node 4 was removed from cluster .*: to join again, start it on an empty directory/,
     );
     world.forget(4);
@@ -206,7 +206,9 @@ describe("a founder whose disk was lost", () => {
     expect(await change({ type: "remove", id: gone })).toMatchObject({ type: "changed" });
     world.setDisk(gone, new FaultyDisk());
     const { node } = await world.start(gone);
-    await expect(node.done).rejects.toThrow(/--join \(join in an application\); see docs/);
+    await expect(world.expectFailure(node)).rejects.toThrow(
+      /--join \(join in an application\); see docs/,
+    );
     world.forget(gone);
   });
 });

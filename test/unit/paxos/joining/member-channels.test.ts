@@ -166,7 +166,7 @@ describe("a channel that one member does not have", () => {
     await replace(3, OLD);
     const { node } = world.running(3);
     const slot = outcome.type === "applied" ? outcome.slot : "that was applied";
-    await expect(node.done).rejects.toThrow(
+    await expect(world.expectFailure(node)).rejects.toThrow(
       `TSO_WRONG_FORMAT: entry ${slot} is for channel audit, but this release has only app`,
     );
     world.forget(3);
@@ -182,7 +182,9 @@ describe("a channel that one member does not have", () => {
     world.crash(3);
     expect(await propose("audit", "first")).toMatchObject({ type: "applied" });
     await run(3, OLD);
-    await expect(world.running(3).node.done).rejects.toThrow("is for channel audit");
+    await expect(world.expectFailure(world.running(3).node)).rejects.toThrow(
+      "is for channel audit",
+    );
     world.forget(3);
     expect((await world.leader()).node.membersWithoutChannel("audit")).toEqual([3]);
     expect(await propose("audit", "second")).toMatchObject({ type: "applied" });

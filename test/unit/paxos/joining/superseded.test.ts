@@ -75,7 +75,7 @@ async function expectToStop(place: number): Promise<void> {
       /was replaced by cluster .*SUPERSEDED prevents the node from starting/,
     ),
   };
-  await expect(node.done).rejects.toMatchObject(error);
+  await expect(world.expectFailure(node)).rejects.toMatchObject(error);
   world.crash(place); // the marker is durable by now
   await expect(world.start(place)).rejects.toMatchObject(error);
 }
@@ -207,7 +207,7 @@ test("M10: a node stops even if its marker cannot be written, and reports the fa
   world.disk(2).powerCut("drops");
   await world.start(1);
   await world.until("it stops", () => node.status().role === "stopped");
-  await expect(node.done).rejects.toThrow("No marker file could be written");
+  await expect(world.expectFailure(node)).rejects.toThrow("No marker file could be written");
 });
 
 test("M10: a torn line of predecessors does not corrupt later lines", async () => {

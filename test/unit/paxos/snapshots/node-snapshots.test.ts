@@ -218,10 +218,10 @@ describe("a node that was away while the log was compacted", () => {
       const begun = disk.operations;
       const { machine, node: again } = await world.start(id, { core: SMALL });
       let isDead = false;
-      void again.done.catch(() => undefined);
       disk.before = ({ number }) => {
         if (number < begun + dies * 3 || isDead) return;
         isDead = true;
+        void world.expectFailure(again);
         disk.kill();
       };
       await world.until("it died, or is whole", () => isDead || machine.commands.length >= 60);
@@ -294,7 +294,7 @@ describe("a snapshot that cannot be read", () => {
     await damage(1);
     const before = await snapshotFiles(1);
     const { node } = await world.start(1, { core: SMALL });
-    await expect(node.done).rejects.toThrow(
+    await expect(world.expectFailure(node)).rejects.toThrow(
       /TSO_STORAGE: the log begins after entry \d+, and no snapshot .* this is the only node, so restore its directory from a copy/,
     );
     await expect(node.close()).resolves.toBeUndefined();
@@ -449,7 +449,7 @@ describe("a state machine whose snapshots fail stops its node, with the reason",
     const { node } = await world.start(1, { core: SMALL, init: true, machine: new Failing(view) });
     await world.leader();
     for (let each = 0; each < 9; each++) void node.propose(encodeUtf8("command"));
-    await expect(node.done).rejects.toThrow(reason);
+    await expect(world.expectFailure(node)).rejects.toThrow(reason);
     await node.close();
     world.forget(1);
     expect(released, "the captured state is released").toBe(
@@ -478,7 +478,9 @@ describe("a state machine whose snapshots fail stops its node, with the reason",
     world.crash(node.node);
     await applyMany(60, "later");
     const again = await world.start(node.node, { core: SMALL, machine: new Refusing() });
-    await expect(again.node.done).rejects.toThrow("TSO_WRONG_FORMAT: a state of a later release");
+    await expect(world.expectFailure(again.node)).rejects.toThrow(
+      "TSO_WRONG_FORMAT: a state of a later release",
+    );
     await again.node.close();
     world.forget(node.node);
   });
@@ -489,7 +491,9 @@ describe("a state machine whose snapshots fail stops its node, with the reason",
     await applyMany(30);
     world.crash(1);
     const { node } = await world.start(1, { core: SMALL, machine: new Refusing() });
-    await expect(node.done).rejects.toThrow("TSO_WRONG_FORMAT: a state of a later release");
+    await expect(world.expectFailure(node)).rejects.toThrow(
+      "TSO_WRONG_FORMAT: a state of a later release",
+    );
     await node.close();
     world.forget(1);
   });

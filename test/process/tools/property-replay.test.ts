@@ -80,6 +80,12 @@ test.each([
   expect(failures.get(name)?.match(pattern)?.[0]).toBe(message.match(pattern)?.[0]);
 });
 
+test("a failure and its command are printed before its file has ended", () => {
+  const [early = ""] = original.output.split("[1/1] test/failing.test.ts failed");
+  expect(early.match(/^again: /gm)).toHaveLength(original.failures.size);
+  expect(early).toContain("Caused by: the command fails");
+});
+
 test("the replay of a correct case passes, and does not call afterRuns", () => {
   const { status, output } = run("REPLAY='afterRuns (sum)|7|0' npm run properties");
   expect(status, output).toBe(0);

@@ -36,13 +36,17 @@ function checkDemo(clone: string, command: string): void {
   assert.match(output, / [1-9]\d* orders in flight/);
 }
 
-/** Runs the tests as a user does, without the seed and the report of `verify`. */
+/** Runs the tests as a user does, without the settings of `verify` or of its caller. */
 function checkTests(clone: string, command: string): void {
-  runTests(clone, command, { SEED: "", TEST_REPORT: "" });
+  runTests(clone, command, { SEED: "", RUNS: "", ALL_REPETITIONS: "", TEST_REPORT: "" });
 }
 
-/** This is the only step of `verify` that runs all properties, so it asks for all their cases. */
+/**
+ * Runs the cases that a user gets. This is the only step of `verify` that runs all properties, so
+ * it then asks for all their cases, from the seed of `verify`.
+ */
 function checkProperties(clone: string, command: string): void {
+  checkTests(clone, command);
   runTests(clone, command, { RUNS: "full" });
 }
 

@@ -37,6 +37,9 @@ const CORE = {
   maxAcceptBytes: 512,
 };
 
+/** The errors of the two tests in which the suite's machine fails, and must stop its node. */
+const BROKEN_MACHINE = /the machine of this test has a bug|returned null/;
+
 export function paxosLogs({
   nodes = 3,
   machineOf = (machine) => machine,
@@ -49,7 +52,11 @@ export function paxosLogs({
       // With equal timeouts, all followers campaign together. An isolated leader that rejoins then
       // reads a prepare on every link, which deposes it before any delayed reply has an effect.
       const core = { ...CORE, electionTicks: CORE.electionTicks + 4 * (nodes - 1 - node) };
-      return logOf((await world.start(node + 1, { machine, core, init: nodes === 1 })).node, node);
+      const { node: log } = await world.start(node + 1, { machine, core, init: nodes === 1 });
+      log.done.catch((error: unknown) => {
+        if (BROKEN_MACHINE.test(String(error))) void world.expectFailure(log);
+      });
+      return logOf(log, node);
     };
     const isolated = new Set<number>();
     const hold = (node: number, held: boolean): void => {

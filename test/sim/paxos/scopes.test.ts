@@ -185,9 +185,9 @@ describe("the checker of histories finds", () => {
   const lowLog = grown(genesis, low, "app", "a");
   const highLog = grown(lowLog, high, "start", "");
   const otherLog = grown(genesis, high, "start", "");
-  const emptyHistory = { leaderLogs: [], votes: [], refused: [], decided: genesis };
+  const emptyHistory = { leaderLogs: [], votes: [], acks: [], refused: [], decided: genesis };
   const voted = (...votes: readonly (readonly [Ballot, Log])[]) => ({
-    votes: votes.map(([ballot, log]) => ({ ballot, log, acked: 0 })),
+    votes: votes.map(([ballot, log]) => ({ ballot, log })),
   });
 
   test.each<[string, readonly Partial<NodeHistory>[]]>([
@@ -220,8 +220,17 @@ describe("the checker of histories finds", () => {
       "ack-durable",
       [
         { leaderLogs: [{ ballot: low, log: genesis }] },
-        { votes: [{ ballot: low, log: lowLog, acked: 2 }] },
+        { acks: [{ ballot: low, log: lowLog }], ...voted([low, lowLog]) },
         {},
+      ],
+    ],
+    [
+      // The disk once held the leader's entry, but had another one when it acknowledged that slot.
+      "ack-durable",
+      [
+        { leaderLogs: [{ ballot: low, log: lowLog }] },
+        { leaderLogs: [{ ballot: high, log: otherLog }] },
+        { acks: [{ ballot: low, log: otherLog }], ...voted([low, lowLog], [low, otherLog]) },
       ],
     ],
     [

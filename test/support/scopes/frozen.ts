@@ -12,7 +12,7 @@
  *   the end of a campaign, which are inputs of their own. A rule that would have refused or delayed
  *   something within a shorter time has the same effect as the loss of a message.
  * - What only heartbeat replies change and use (rounds, answers, claims, happiness), and reads.
- *   Neither is explored.
+ *   Neither is explored, which is a published limit (docs/internals/testing.md).
  * - How far entries were handed out and applied. This is computed from slot 1 at each step, and
  *   checked each time.
  * - The numbers of batches: only their order matters.
@@ -162,7 +162,7 @@ export function thaw(frozen: Frozen, node: NodeId, options: CoreOptions): PaxosR
   return replica;
 }
 
-/** Starts a replica on a disk and lets its probation pass. */
+/** Starts a replica on a disk. `thaw` ends its probation (I4). */
 export function boot(
   { image, log }: Disk,
   node: NodeId,
@@ -177,9 +177,7 @@ export function boot(
     runs: runsOf(log),
     tail: log.entries,
   };
-  const replica = new PaxosReplica(recovered, options, CONSTANT_PRNG);
-  replica.step(ticks(options.probationTicks), 0);
-  return replica;
+  return new PaxosReplica(recovered, options, CONSTANT_PRNG);
 }
 
 /** Sorts a map whose order has no meaning, so that equal states have equal texts. */

@@ -1,36 +1,33 @@
 /**
  * Checks the invariants between nodes (docs/internals/protocol.md) without the core's own code. It remembers
  * as little as possible of each node's history: the ballots with which it led and the log of each,
- * how much of these logs its disk has ever held, and what it takes to be decided.
+ * how much of these logs its disk has ever held, what it has acknowledged, and what it takes to be
+ * decided.
  */
 import { type NodeId, slot } from "../../../src/lib/base/ids.ts";
 import { type Ballot, compareBallots, sameBallot } from "../../../src/paxos/core/model/ballot.ts";
 import { votersOf } from "../../../src/paxos/core/model/configuration.ts";
 import { Violation } from "../../../src/testing/cluster/observed.ts";
 import { ballotOf, entriesText } from "../paxos/paxos-text.ts";
-import type { Local, Outcome } from "./local.ts";
+import type { Disk } from "./frozen.ts";
+import type { Local, Message, Outcome } from "./local.ts";
 import { commonPrefix, configAt, findConflict, type Log, prefix, startsWith } from "./logs.ts";
 
-/** The log of a ballot's leader, which only grows. */
-interface LeaderLog {
+/** A log, and the ballot under which a node led, held or acknowledged it. */
+interface BallotLog {
   readonly ballot: Ballot;
   readonly log: Log;
-}
-
-/**
- * The disk held `log` when it had accepted `ballot`. The node has acknowledged it through `acked`.
- */
-interface Vote {
-  readonly ballot: Ballot;
-  readonly log: Log;
-  readonly acked: number;
 }
 
 export interface NodeHistory {
   readonly id: number;
   readonly node: NodeId;
-  readonly leaderLogs: readonly LeaderLog[];
-  readonly votes: readonly Vote[];
+  /** The log of each leadership, which only grows. */
+  readonly leaderLogs: readonly BallotLog[];
+  /** The logs that the disk has held under each accepted ballot. */
+  readonly votes: readonly BallotLog[];
+  /** The entries that the disk held in the acknowledged slots when the node acknowledged them. */
+  readonly acks: readonly BallotLog[];
   /** Payloads that were answered with "not applied". */
   readonly refused: readonly string[];
   /**
@@ -56,6 +53,7 @@ export class HistoryChecker {
       node: local.node,
       leaderLogs: [],
       votes: [],
+      acks: [],
       refused: [],
       decided: decidedOf(local),
     });
@@ -63,18 +61,11 @@ export class HistoryChecker {
 
   /** The history after one more step of the node. @throws Violation */
   after(history: NodeHistory, before: Local, { next, led, sends, refused }: Outcome): NodeHistory {
-    const vote = next.disk === before.disk ? history.votes : withVote(history.votes, next);
-    const acked = sends.flatMap(({ message }) => (message.type === "accepted" ? [message] : []));
     return this.#intern({
       node: history.node,
       leaderLogs: withLeaderLog(history, next, led),
-      votes: vote.map((one) => ({
-        ...one,
-        acked: Math.max(
-          one.acked,
-          ...acked.map((m) => (sameBallot(m.ballot, one.ballot) ? m.through : 0)),
-        ),
-      })),
+      votes: next.disk === before.disk ? history.votes : withVote(history.votes, next.disk),
+      acks: withAcks(history.acks, next.disk, sends),
       refused: [...new Set([...history.refused, ...refused])].sort(),
       decided: decidedOf(next),
     });
@@ -89,8 +80,11 @@ export class HistoryChecker {
   }
 
   #intern(history: Omit<NodeHistory, "id">): NodeHistory {
-    const { node, leaderLogs, votes, refused, decided } = history;
-    const text = `${node} ${leaderLogs.map(({ ballot, log }) => `${ballotOf(ballot)}=${log.id}`)} ${votes.map(({ ballot, log, acked }) => `${ballotOf(ballot)}=${log.id}.${acked}`)} ${refused} ${decided.id}`;
+    const { node, leaderLogs, votes, acks, refused, decided } = history;
+    const logs = [leaderLogs, votes, acks].map((list) =>
+      list.map(({ ballot, log }) => `${ballotOf(ballot)}=${log.id}`),
+    );
+    const text = `${node} ${logs.join(" ")} ${refused} ${decided.id}`;
     const known = this.#histories.get(text);
     if (known !== undefined) return known;
     const fresh = { ...history, id: this.#histories.size };
@@ -114,7 +108,7 @@ function withLeaderLog(
   { node, leaderLogs }: NodeHistory,
   { up }: Local,
   led: Ballot | undefined,
-): readonly LeaderLog[] {
+): readonly BallotLog[] {
   if (up === undefined) return leaderLogs;
   const ballot = led ?? (up.role.type === "leader" ? up.role.ballot : undefined);
   if (ballot === undefined) return leaderLogs;
@@ -132,15 +126,32 @@ function withLeaderLog(
   return [...others, { ballot, log: up.log }].sort((a, b) => compareBallots(a.ballot, b.ballot));
 }
 
-function withVote(votes: readonly Vote[], { disk: { image, log } }: Local): readonly Vote[] {
-  if (image.accepted.round === 0) return votes; // genesis
-  const same = votes.filter(({ ballot }) => sameBallot(ballot, image.accepted));
-  if (same.some((vote) => startsWith(vote.log, log))) return votes;
-  const acked = Math.max(0, ...same.map((vote) => vote.acked));
-  const kept = votes.filter(
-    (vote) => !sameBallot(vote.ballot, image.accepted) || !startsWith(log, vote.log),
-  );
-  return [...kept, { ballot: image.accepted, log, acked }].sort(
+function withVote(votes: readonly BallotLog[], { image, log }: Disk): readonly BallotLog[] {
+  // I7.5: the first configuration is decided without a leader.
+  if (image.accepted.round === 0) return votes;
+  return withLongest(votes, { ballot: image.accepted, log });
+}
+
+function withAcks(
+  acks: readonly BallotLog[],
+  disk: Disk,
+  sends: readonly Message[],
+): readonly BallotLog[] {
+  let result = acks;
+  for (const { message } of sends) {
+    if (message.type !== "accepted") continue;
+    const log = prefix(disk.log, message.through);
+    result = withLongest(result, { ballot: message.ballot, log });
+  }
+  return result;
+}
+
+/** Adds a log. Of the logs of one ballot, only those that no other one continues are kept. */
+function withLongest(logs: readonly BallotLog[], added: BallotLog): readonly BallotLog[] {
+  const covers = (longer: BallotLog, shorter: BallotLog): boolean =>
+    sameBallot(longer.ballot, shorter.ballot) && startsWith(longer.log, shorter.log);
+  if (logs.some((known) => covers(known, added))) return logs;
+  return [...logs.filter((known) => !covers(added, known)), added].sort(
     (a, b) => compareBallots(a.ballot, b.ballot) || a.log.id - b.log.id,
   );
 }
@@ -150,7 +161,7 @@ function withVote(votes: readonly Vote[], { disk: { image, log } }: Local): read
  * last configuration that is chosen, so they change on the way (M3).
  * @param before what was chosen at lower ballots
  */
-function chosenOf({ ballot, log }: LeaderLog, histories: readonly NodeHistory[], before: Log): Log {
+function chosenOf({ ballot, log }: BallotLog, histories: readonly NodeHistory[], before: Log): Log {
   const held = new Map(
     histories.map(({ node, votes }) => {
       const own = votes
@@ -177,7 +188,7 @@ function assertInvariants(histories: readonly NodeHistory[], genesis: Log): void
   const leaderLogs = histories
     .flatMap((history) => history.leaderLogs)
     .sort((a, b) => compareBallots(a.ballot, b.ballot));
-  assertVotes(histories, leaderLogs);
+  for (const history of histories) assertVotes(history, leaderLogs);
   let chosen = genesis;
   for (const [index, leaderLog] of leaderLogs.entries()) {
     const now = chosenOf(leaderLog, histories, chosen);
@@ -229,24 +240,27 @@ function assertInvariants(histories: readonly NodeHistory[], genesis: Log): void
   assertUnique([...leaderLogs, ...histories.flatMap(({ votes }) => votes)]);
 }
 
-function assertVotes(histories: readonly NodeHistory[], leaderLogs: readonly LeaderLog[]): void {
-  for (const { node, votes } of histories) {
-    for (const { ballot } of votes) {
-      const leaderLog = leaderLogs.find((one) => sameBallot(one.ballot, ballot));
-      const own = votes.filter((one) => sameBallot(one.ballot, ballot));
-      const acked = Math.max(...own.map((one) => one.acked));
-      const held =
-        leaderLog === undefined
-          ? 0
-          : Math.max(...own.map(({ log }) => commonPrefix(log, leaderLog.log).last));
-      if (leaderLog === undefined || acked > held) {
-        throw new Violation("ack-durable", "a node acknowledges only entries of the leader's log", {
-          node,
-          ballot: ballotOf(ballot),
-          acked,
-          held,
-        });
-      }
+/** Checks INV-8: when a node acknowledges slots, its disk holds that leader's entries in them. */
+function assertVotes({ node, votes, acks }: NodeHistory, leaderLogs: readonly BallotLog[]): void {
+  const findLog = (ballot: Ballot): Log | undefined =>
+    leaderLogs.find((leaderLog) => sameBallot(leaderLog.ballot, ballot))?.log;
+  for (const { ballot } of votes) {
+    if (findLog(ballot) === undefined) {
+      throw new Violation("ack-durable", "a node accepts only a ballot that has had a leader", {
+        node,
+        ballot: ballotOf(ballot),
+      });
+    }
+  }
+  for (const { ballot, log } of acks) {
+    const led = findLog(ballot);
+    if (led === undefined || !startsWith(led, log)) {
+      throw new Violation("ack-durable", "a node acknowledges only entries of the leader's log", {
+        node,
+        ballot: ballotOf(ballot),
+        acknowledged: logText(log),
+        leader: led === undefined ? undefined : logText(led),
+      });
     }
   }
 }

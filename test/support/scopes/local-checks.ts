@@ -2,9 +2,15 @@
 import { type NodeId, slot } from "../../../src/lib/base/ids.ts";
 import { BALLOT_ZERO, compareBallots, sameBallot } from "../../../src/paxos/core/model/ballot.ts";
 import type { Effects, RequestNumber } from "../../../src/paxos/core/model/effects.ts";
-import type { ProtocolMessage } from "../../../src/paxos/core/model/messages.ts";
+import type { Entry } from "../../../src/paxos/core/model/entry.ts";
+import type {
+  AcceptedMessage,
+  LogState,
+  ProtocolMessage,
+  SyncMessage,
+} from "../../../src/paxos/core/model/messages.ts";
 import { Violation } from "../../../src/testing/cluster/observed.ts";
-import { ballotOf, messageText } from "../paxos/paxos-text.ts";
+import { ballotOf, entriesText, messageText } from "../paxos/paxos-text.ts";
 import type { Disk, Frozen } from "./frozen.ts";
 import { configAt, type Log, prefix, startsWith } from "./logs.ts";
 
@@ -93,15 +99,34 @@ export function assertFollows(node: NodeId, before: Frozen, after: Frozen): void
   }
 }
 
+/**
+ * A2. A sync that raises `accepted` makes the log equal to the leader's, at least through `floor`.
+ */
+export function assertSynced(node: NodeId, sync: SyncMessage, before: Frozen, after: Frozen): void {
+  if (sameBallot(before.memory.accepted, after.memory.accepted)) return;
+  const { base, baseOrigin, entries, floor } = sync;
+  const isEqual =
+    sameBallot(after.log.entries[base - 1]?.origin, baseOrigin) &&
+    entries.every((entry) => hasEntry(after.log, entry));
+  if (!isEqual || base + entries.length < floor) {
+    throw new Violation("prefix", "a node accepts a ballot only with its leader's log", {
+      node,
+      message: messageText(sync),
+      log: entriesText(after.log.entries.slice(1)),
+    });
+  }
+}
+
 /** INV-8: the disk already holds what a message claims, and what is applied. */
 export function assertDurable(
   node: NodeId,
-  { image, log }: Disk,
+  disk: Disk,
   after: Frozen,
   { sends, apply }: Effects,
 ): void {
+  const { image, log } = disk;
   for (const { message } of sends) {
-    if (!isCovered(message, image)) {
+    if (!isCovered(message, disk)) {
       throw new Violation("ack-durable", "a message claims only what is on the disk", {
         node,
         message: messageText(message),
@@ -126,10 +151,15 @@ export function assertDurable(
 }
 
 /** D4. `HistoryChecker` checks that no refused proposal is chosen. */
-export function assertOutcomes(node: NodeId, log: Log, { proposals }: Effects): void {
-  for (const result of proposals) {
-    if (result.type !== "decided") continue;
-    const there = log.entries[result.slot - 1];
+export function assertOutcomes(node: NodeId, { log, memory }: Frozen, effects: Effects): void {
+  for (const result of effects.proposals) {
+    if (result.type === "not-applied") continue;
+    if (result.type === "unknown") {
+      throw new Violation("outcome", "only an installed snapshot makes an outcome unknown", {
+        node,
+      });
+    }
+    const there = prefix(log, memory.decidedThrough).entries[result.slot - 1];
     if (there === undefined || Buffer.from(there.payload).toString() !== payloadOf(result.id)) {
       throw new Violation("outcome", "a proposal that is reported as decided is in that slot", {
         node,
@@ -139,28 +169,50 @@ export function assertOutcomes(node: NodeId, log: Log, { proposals }: Effects): 
   }
 }
 
-function isCovered(m: ProtocolMessage, disk: Image): boolean {
+/** The preconditions for sending, from the protocol's table of messages. */
+function isCovered(m: ProtocolMessage, { image, log }: Disk): boolean {
   switch (m.type) {
     case "prepare":
     case "sync":
     case "accept":
-      return sameBallot(disk.promised, m.ballot);
+      return sameBallot(image.promised, m.ballot);
     case "promise":
-      return (
-        sameBallot(disk.promised, m.ballot) &&
-        sameBallot(disk.accepted, m.accepted) &&
-        disk.last === m.last &&
-        sameBallot(disk.lastOrigin, m.lastOrigin)
-      );
-    case "sync-request":
-      return (
-        sameBallot(disk.promised, m.ballot) &&
-        disk.last >= m.last &&
-        (sameBallot(m.accepted, BALLOT_ZERO) || sameBallot(disk.accepted, m.accepted))
-      );
+      return sameBallot(image.promised, m.ballot) && describesLog(m, image);
+    case "sync-request": {
+      // A6: a request for a sync from the last fact describes only the facts.
+      const isFromFact = sameBallot(m.accepted, BALLOT_ZERO) && m.last === image.decidedThrough;
+      return sameBallot(image.promised, m.ballot) && (isFromFact || describesLog(m, image));
+    }
     case "accepted":
-      return sameBallot(disk.accepted, m.ballot) && disk.last >= m.through;
+      return holdsVote(m, image);
+    case "heartbeat-reply":
+      return (
+        m.last === image.last &&
+        m.decidedThrough === image.decidedThrough &&
+        (m.accepted === undefined || holdsVote(m.accepted, image))
+      );
+    case "fetch-reply":
+      return (
+        m.decidedThrough <= image.last &&
+        m.entries.every((entry) => entry.slot > m.decidedThrough || hasEntry(log, entry))
+      );
     default:
       return true;
   }
+}
+
+function describesLog({ accepted, last, lastOrigin }: LogState, image: Image): boolean {
+  return (
+    sameBallot(image.accepted, accepted) &&
+    image.last === last &&
+    sameBallot(image.lastOrigin, lastOrigin)
+  );
+}
+
+function holdsVote(vote: Pick<AcceptedMessage, "ballot" | "through">, image: Image): boolean {
+  return sameBallot(image.accepted, vote.ballot) && image.last >= vote.through;
+}
+
+function hasEntry(log: Log, entry: Entry): boolean {
+  return log.entries[entry.slot - 1]?.chain === entry.chain;
 }

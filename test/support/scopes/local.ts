@@ -28,6 +28,7 @@ import {
   assertDurable,
   assertFollows,
   assertOutcomes,
+  assertSynced,
   payloadOf,
   written,
 } from "./local-checks.ts";
@@ -55,8 +56,8 @@ export type Act =
   /** A heartbeat round ends without an answer, and the node resends what is due. */
   | { readonly type: "round" }
   /**
-   * Enough rounds pass that a leader steps down or a candidate gives up. What it sends in them is
-   * lost.
+   * Enough rounds pass that a leader steps down (Q1) or a candidate gives up (E5). What it sends in
+   * them is checked, and then lost.
    */
   | { readonly type: "give-up" };
 
@@ -148,7 +149,8 @@ export class Locals {
 
   /** @throws Violation */
   deliver(local: Local, { id, from, boot: number, message }: Message): Outcome {
-    if (local.up === undefined) return unchanged(local);
+    const { node, up } = local;
+    if (up === undefined) return unchanged(local);
     const input: Input = {
       type: "message",
       from,
@@ -156,7 +158,12 @@ export class Locals {
       boot: number,
       message,
     };
-    return this.#once(local, id, () => this.#step(local, input));
+    return this.#once(local, id, () => {
+      const outcome = this.#step(local, input);
+      const after = outcome.next.up;
+      if (message.type === "sync" && after !== undefined) assertSynced(node, message, up, after);
+      return outcome;
+    });
   }
 
   #once(local: Local, key: number, make: () => Outcome): Outcome {
@@ -313,12 +320,12 @@ export class Locals {
     const up = freeze(replica.state, this.logs, { disk, batches: waiting });
     assertFollows(node, before, up);
     assertDurable(node, disk, up, effects);
-    assertOutcomes(node, up.log, effects);
+    assertOutcomes(node, up, effects);
     const served = effects.serve.map(({ to, id, after, through, decidedThrough }) => {
       const entries = disk.log.entries.slice(after, through);
       return { to, message: { type: "fetch-reply" as const, id, after, entries, decidedThrough } };
     });
-    const sends = [...effects.sends, ...served].filter(({ message }) => this.#isRelevant(message));
+    const sends = [...effects.sends, ...served].filter(({ message }) => this.#canArrive(message));
     const refused = effects.proposals
       .filter(({ type }) => type === "not-applied")
       .map(({ id }) => payloadOf(id));
@@ -334,8 +341,11 @@ export class Locals {
     };
   }
 
-  /** Whether a message can arrive and has an effect: a heartbeat without a ballot has none. */
-  #isRelevant(message: ProtocolMessage): boolean {
+  /**
+   * Whether a message can arrive. Scopes lose the heartbeats of nodes that do not lead, which is a
+   * published limit (docs/internals/testing.md).
+   */
+  #canArrive(message: ProtocolMessage): boolean {
     return (
       !this.#options.lost.has(message.type) &&
       (message.type !== "heartbeat" || message.ballot !== undefined)

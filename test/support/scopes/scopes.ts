@@ -4,8 +4,8 @@ import type { Bounded, Exploration, Scope } from "./explore.ts";
 
 const NONE: Scope["bounds"] = { proposals: 0, changes: 0, crashes: 0, rounds: 0, givenUp: 0 };
 /**
- * Messages that only save time. Their receivers react to them as they react to a heartbeat round,
- * or to giving up, which are explored anyway.
+ * The messages that most scopes lose, which is a published limit (docs/internals/testing.md).
+ * `two-ballots-hints` and `two-ballots-heartbeat` deliver them.
  */
 const HINTS = ["reject", "nack", "heartbeat"] as const;
 

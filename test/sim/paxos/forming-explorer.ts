@@ -30,6 +30,11 @@ export interface FormingScope {
     | undefined;
   /** Whether the first two nodes, once they are formed, may remove the third from the members. */
   readonly removal?: boolean | undefined;
+  /**
+   * Whether the hellos between nodes 2 and 3 are lost until the network heals. That leaves about a
+   * third of the states, and is a published limit (docs/internals/testing.md).
+   */
+  readonly losesHellos?: boolean | undefined;
 }
 
 export interface FormingExploration {
@@ -143,7 +148,7 @@ class Explorer {
       }
       for (const { said } of state) {
         for (const packet of said) {
-          if (packet.to === local.node && !isIdle(packet)) {
+          if (packet.to === local.node && !this.#isLost(packet)) {
             after.add(this.#deliver(local, packet).next);
           }
         }
@@ -153,8 +158,22 @@ class Explorer {
     }
   }
 
+  #isLost({ from, to, message }: Said): boolean {
+    const isBetweenOthers = from.node !== 1 && to !== 1;
+    return this.#scope.losesHellos === true && message.type === "form-hello" && isBetweenOthers;
+  }
+
   /** Checks the rules between nodes. Those for a single node are checked at each step. */
   #check(state: readonly Local[]): void {
+    const isRemoved = state.some(({ knowsRemoval }) => knowsRemoval);
+    for (const local of state) {
+      // I7.6: a formed cluster rejects only a disk that is not one of its members.
+      invariant(
+        local.process !== undefined || isWiped(local) || (isRemoved && local.node === REMOVED),
+        "a node exits only if it was wiped or removed",
+        { state: describe(state) },
+      );
+    }
     const pledges = new Map(state.flatMap((local) => [...local.pledges]));
     const clusters = state.flatMap((local) => local.formed);
     for (const charter of clusters) {
@@ -178,22 +197,20 @@ class Explorer {
   }
 
   /**
-   * Checks that from this state, if nothing else goes wrong, all nodes form. If a disk was wiped, a
-   * node may instead exit or report why it does not form.
+   * Checks that from this state, if nothing else goes wrong, all nodes form, or exit as `#check`
+   * allows. If a disk was wiped, a node may instead report that its charter has a lost disk (I7.8).
    */
   #checkHealed(state: readonly Local[]): void {
     const path: number[] = [];
-    const wipes = this.#scope.accident?.how.includes("wipe") === true;
     let now = state;
     for (let round = 0; round < ROUNDS && !this.#good.has(keyOf(now)); round++) {
       path.push(keyOf(now));
       now = this.#round(now);
     }
-    const isRemoved = state.some(({ knowsRemoval }) => knowsRemoval);
-    const isGood = ({ node, disk, process, troubled }: Local): boolean =>
-      disk.founding.type === "formed" ||
-      (wipes && (process === undefined || troubled)) ||
-      (isRemoved && node === REMOVED && process === undefined);
+    if (path.length > 0) this.#check(now);
+    const hasLostDisk = state.some(isWiped);
+    const isGood = ({ disk, process, troubled }: Local): boolean =>
+      disk.founding.type === "formed" || process === undefined || (hasLostDisk && troubled);
     invariant(
       this.#good.has(keyOf(now)) || now.every(isGood),
       "healed nodes form a cluster, or report why not",
@@ -229,7 +246,7 @@ class Explorer {
   }
 
   #begin(node: NodeId): Local {
-    const disk = { storageId: `d${node}`.padEnd(32, "0"), founding: { type: "unformed" } } as const;
+    const disk = { storageId: firstDiskOf(node), founding: { type: "unformed" } } as const;
     const blank = {
       writing: undefined,
       troubled: false,
@@ -381,17 +398,21 @@ class Explorer {
   }
 }
 
-/**
- * Whether a hello between nodes that draw no charter can be skipped: it leads only to reports about
- * lists and disks.
- */
-function isIdle({ from, to, message }: Said): boolean {
-  return message.type === "form-hello" && from.node !== 1 && to !== 1;
+function firstDiskOf(node: NodeId): string {
+  return `d${node}`.padEnd(32, "0");
+}
+
+function isWiped({ node, disk }: Local): boolean {
+  return disk.storageId !== firstDiskOf(node);
 }
 
 function checkSaid(founding: Founding, message: FormingMessage): void {
   if (message.type === "form-hello") return;
   invariant(founding.type !== "unformed", "a pledge is durable before a message mentions it", {
+    message: message.type,
+  });
+  const { clusterId } = "charter" in message ? message.charter : message;
+  invariant(clusterId === founding.charter.clusterId, "a message names its sender's pledge", {
     message: message.type,
   });
 }

@@ -7,6 +7,7 @@
 import fc from "fast-check";
 import { expect } from "vitest";
 import type { NodeId } from "../../../src/lib/base/ids.ts";
+import { VOTERS_MAX } from "../../../src/paxos/core/model/configuration.ts";
 import { HEARD_TICKS } from "../../../src/paxos/forming/heard-peers.ts";
 import type { ListedNode } from "../../../src/paxos/forming/messages.ts";
 import { addressOf, FormingWorld, listed, type Packet } from "../../support/paxos/forming-world.ts";
@@ -25,6 +26,7 @@ interface Life {
 
 type Act = readonly [type: keyof typeof ACTS, at: number];
 
+/** Older messages are lost, as any message may be. */
 const NET_MAX = 100;
 
 const ACTS = {
@@ -70,7 +72,9 @@ const act: fc.Arbitrary<Act> = fc.tuple(
   fc.nat(999),
 );
 const acts = fc.array(act, { maxLength: 120, size: "max" });
-const count = fc.integer({ min: 2, max: 5 });
+/** A single node exchanges no messages (I7.9), and M1 limits the number of voters. */
+const count = fc.integer({ min: 2, max: VOTERS_MAX });
+const index = fc.nat(VOTERS_MAX - 1);
 const how = fc.constantFrom("fewer" as const, "more" as const, "elsewhere" as const);
 
 const plain = fc.record({
@@ -91,8 +95,8 @@ const strange = fc.record({
   count,
   acts,
   wipes: fc.boolean(),
-  odd: fc.array(fc.tuple(fc.nat(4), how), { maxLength: 2 }),
-  double: fc.option(fc.nat(4), { nil: undefined }),
+  odd: fc.array(fc.tuple(index, how), { maxLength: 2 }),
+  double: fc.option(index, { nil: undefined }),
 });
 
 const faults = { plain: new Reached(), wiped: new Reached(), strange: new Reached() };
@@ -123,8 +127,7 @@ property(
       ).toContain(true);
     }
     const clusters = new Set(world.names.flatMap((name) => world.formed(name)?.clusterId ?? []));
-    if (world.names.some((name) => world.formed(name) === undefined)) return;
-    expect(clusters.size, "no cluster forms with a disk that has heard of another one").toBe(1);
+    expect(clusters.size, "the disks belong to at most one cluster").toBeLessThanOrEqual(1);
   }),
   { afterRuns: faults.wiped.require(25, ["lose", "double", "crash", "wipe"]) },
 );
@@ -138,14 +141,26 @@ property(
 );
 
 /**
- * Restarts stopped processes and delivers all messages. This is done twice, because a process may
- * exit again for a temporary reason, or because of a late message.
+ * Restarts stopped processes and delivers all messages. This is done twice, because a late message
+ * of a cluster whose disks were wiped may make a process exit again (I7.6).
  */
 function heal(world: FormingWorld): void {
   for (const _ of ["first", "again"]) {
     for (const name of world.names) if (!world.isUp(name)) world.restart(name);
     world.settle();
     world.rounds(HEARD_TICKS + 4);
+    checkExits(world);
+  }
+}
+
+/** I7.6. A process exits by itself only if a cluster has formed without its disk. */
+function checkExits(world: FormingWorld): void {
+  for (const [name, { detail }] of world.exits) {
+    const disk = world.disk(name).storageId;
+    const isLeftOut = world.clusters.some(({ founders }) =>
+      founders.every(({ storageId }) => storageId !== disk),
+    );
+    expect(isLeftOut, `${name} exits without a cause: ${detail}`).toBe(true);
   }
 }
 
@@ -153,7 +168,7 @@ function live({ count, wipes, odd, double, acts }: Life, reached: Reached): Form
   const ids = Array.from({ length: count }, (_, index) => index + 1);
   const world = new FormingWorld();
   for (const id of ids) {
-    const differs = odd.find(([node]) => node + 1 === id)?.[1];
+    const differs = odd.find(([node]) => node % count === id - 1)?.[1];
     world.place(`${id}`, { id, list: listOfKind(id, ids, differs) });
   }
   if (double !== undefined) {
@@ -172,6 +187,7 @@ function live({ count, wipes, odd, double, acts }: Life, reached: Reached): Form
       reached.note(type);
     }
     ACTS[type](world, at);
+    checkExits(world);
     world.net.splice(0, Math.max(0, world.net.length - NET_MAX));
   }
   return world;
@@ -187,9 +203,11 @@ function listOfKind(
     case undefined:
       return listed(...ids);
     case "fewer":
+      // I7.9: a node that is alone in its list refuses to start.
       return ids.length > 2 ? listed(...ids.filter((other) => other !== last)) : listed(...ids);
     case "more":
-      return listed(...ids, 9);
+      // M1: a node whose list has too many voters refuses to start.
+      return ids.length < VOTERS_MAX ? listed(...ids, 9) : listed(...ids);
     case "elsewhere":
       return [
         ...listed(...ids.filter((other) => other !== last)),

@@ -853,6 +853,17 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
     tests: ["test/sim/paxos/scenarios.test.ts"],
   },
   {
+    name: "A2, A4: a deposed leader's entries always agree with the compacted part of the log",
+    edits: [
+      {
+        file: `${CORE}acceptor.ts`,
+        find: "return end > match && end < log.compactedThrough;",
+        replace: "return false;",
+      },
+    ],
+    tests: ["test/sim/paxos/compacting-scopes.test.ts"],
+  },
+  {
     name: "A2: a sync that ends in the compacted part of the log is acknowledged",
     edits: [
       {

@@ -136,7 +136,10 @@ class Pair {
     this.#living = new PaxosReplica(recovered, core, CONSTANT_PRNG);
     this.#living.state.probation = undefined;
     const other = new PaxosReplica(recovered, core, CONSTANT_PRNG);
-    this.#frozen = freeze(other.state, this.#logs, { disk: { image, log }, batches: [] });
+    this.#frozen = freeze(other.state, this.#logs, {
+      disk: { image, log, snapshots: [] },
+      batches: [],
+    });
   }
 
   get decidedThrough(): number {
@@ -167,7 +170,7 @@ class Pair {
       disk:
         done === undefined
           ? disk
-          : { image: done.image, log: this.#logs.after(disk.log, done.ops) },
+          : { image: done.image, log: this.#logs.after(disk.log, done.ops), snapshots: [] },
       batches: copied.persist === undefined ? left : [...left, copied.persist],
     });
     const again = freeze(thaw(this.#frozen, this.node, this.#core).state, this.#logs, this.#frozen);

@@ -8,6 +8,7 @@ import type { MemberChange } from "../../../src/paxos/core/model/configuration.t
 import type { Scope } from "./explore.ts";
 import { storageOf } from "./frozen.ts";
 import type { Founders } from "./members.ts";
+import { complete, type Prologue } from "./prologue.ts";
 
 interface Changing {
   readonly founders: Founders;
@@ -71,6 +72,13 @@ const CHANGES: Readonly<Record<string, Readonly<Record<string, Changing>>>> = {
   "three-ballots": { join, promote },
 };
 
+/** Nodes 1 and 2 complete the first change and one proposal, while node 3 receives nothing. */
+const FIRST_CHANGE: Prologue = [
+  ...complete(1, { type: "campaign" }, [1, 2]),
+  ...complete(1, { type: "configure", change: 0, informed: [two] }, [1, 2]),
+  ...complete(1, { type: "propose" }, [1, 2]),
+];
+
 /**
  * A second change, while a node knows only the members before the first one (P5, M6). The first one
  * is complete when the exploration begins; what was sent before may still arrive.
@@ -81,18 +89,18 @@ const SECOND_CHANGES: readonly Scope[] = [
     founders: VOTERS,
     changes: [three, two].map((id) => ({ type: "remove", id })),
     campaigners: [[1], [2, 3]],
-    prologue: ["campaign", "configure", "propose"],
+    prologue: FIRST_CHANGE,
     lost: HINTS,
-    bounds: { proposals: 2, changes: 2, crashes: 0, rounds: 0, givenUp: 0 },
+    bounds: { proposals: 2, changes: 2 },
   },
   {
     name: "second-change+grow",
     founders: ["voter", "learner", "learner"],
     changes: [two, three].map((id) => ({ type: "promote", id })),
     campaigners: [[1], [1, 2, 3]],
-    prologue: ["campaign", "configure", "propose"],
+    prologue: FIRST_CHANGE,
     lost: HINTS,
-    bounds: { proposals: 1, changes: 2, crashes: 1, rounds: 0, givenUp: 0 },
+    bounds: { proposals: 1, changes: 2, crashes: 1 },
   },
 ];
 

@@ -10,7 +10,7 @@ import type { ProtocolMessage } from "../../../src/paxos/core/model/messages.ts"
 import { type CoreOptions, resolveCoreOptions } from "../../../src/paxos/core/model/options.ts";
 import { Violation } from "../../../src/testing/cluster/observed.ts";
 import { HistoryChecker } from "./history-checker.ts";
-import { type Count, Locals } from "./local.ts";
+import { type Count, type DeliveryObserver, Locals } from "./local.ts";
 import type { Founders } from "./members.ts";
 import { actText, deliveryText, placeText } from "./path.ts";
 import { type Counted, type Informed, type Place, Places } from "./places.ts";
@@ -25,8 +25,10 @@ export interface Scope {
   readonly campaigners: readonly (readonly number[])[];
   /** The events before the exploration starts. They count towards the bounds. */
   readonly prologue?: Prologue | undefined;
-  /** How often each event may happen, at all nodes together. */
-  readonly bounds: Readonly<Record<Bounded, number>>;
+  /** How often each event may happen, at all nodes together. An omitted event never happens. */
+  readonly bounds: Readonly<Partial<Record<Bounded, number>>>;
+  /** The nodes that may fetch facts by themselves and take snapshots. @defaultValue none */
+  readonly compacting?: readonly number[] | undefined;
   /** @defaultValue three voters */
   readonly founders?: Founders | undefined;
   /** The changes of members that a leader may be asked for, in any order. */
@@ -59,12 +61,20 @@ export interface Exploration {
 }
 
 const NODES = [1, 2, 3] as NodeId[];
-const BOUNDED: readonly Bounded[] = ["proposals", "changes", "crashes", "rounds", "givenUp"];
+const BOUNDED: readonly Bounded[] = [
+  "proposals",
+  "changes",
+  "crashes",
+  "rounds",
+  "givenUp",
+  "fetches",
+  "snapshots",
+];
 const VOTERS: Founders = ["voter", "voter", "voter"];
 const CLOCK_EVERY = 0x3fff;
 
-export function explore(scope: Scope, limits: Limits): Exploration {
-  return new Explorer(scope).run(limits);
+export function explore(scope: Scope, limits: Limits, observe?: DeliveryObserver): Exploration {
+  return new Explorer(scope, observe).run(limits);
 }
 
 class Explorer {
@@ -80,7 +90,7 @@ class Explorer {
   readonly #next: number[] = [];
   #transitions = 0;
 
-  constructor(scope: Scope) {
+  constructor(scope: Scope, observe: DeliveryObserver | undefined) {
     this.#scope = scope;
     this.#locals = new Locals({
       core: resolveCoreOptions(scope.core),
@@ -88,10 +98,14 @@ class Explorer {
       founders: scope.founders ?? VOTERS,
       changes: scope.changes ?? [],
       lost: new Set<ProtocolMessage["type"]>([...scope.lost, "heartbeat-reply"]),
+      observe,
     });
     this.#checker = new HistoryChecker(this.#locals.genesis);
-    const changes = scope.changes?.length ?? 0;
-    this.#places = new Places(this.#locals, this.#checker, NODES, changes);
+    this.#places = new Places(this.#locals, this.#checker, {
+      nodes: NODES,
+      changes: scope.changes?.length ?? 0,
+      compacting: scope.compacting ?? [],
+    });
   }
 
   run(limits: Limits): Exploration {
@@ -99,7 +113,9 @@ class Explorer {
     const elapsed = (): number => (performance.now() - started) / 1_000;
     const table = this.#table;
     const start = NODES.map((node) => this.#places.start(node));
-    const [a, b, c] = playPrologue(this.#places, start, this.#scope.prologue ?? []);
+    const first = playPrologue(this.#places, start, this.#scope.prologue ?? []);
+    this.#checker.check(first.map(({ history }) => history));
+    const [a, b, c] = first;
     table.add(a?.id ?? 0, b?.id ?? 0, c?.id ?? 0);
     let frontier: Exploration["frontier"] = "empty";
     let violation: Exploration["violation"];
@@ -198,7 +214,8 @@ class Explorer {
   #mayHappen(places: readonly Place[]): readonly Counted[] {
     const counted: Counted[] = ["free"];
     for (const kind of BOUNDED) {
-      if (total(kind, places) < this.#scope.bounds[kind]) counted.push(kind);
+      const bound = this.#scope.bounds[kind];
+      if (bound !== undefined && total(kind, places) < bound) counted.push(kind);
     }
     return counted;
   }

@@ -13,8 +13,8 @@
  *   something within a shorter time has the same effect as the loss of a message.
  * - What only heartbeat replies change and use (rounds, answers, claims, happiness), and reads.
  *   Neither is explored, which is a published limit (docs/internals/testing.md).
- * - How far entries were handed out and applied. This is computed from slot 1 at each step, and
- *   checked each time.
+ * - How far entries were handed out and applied. This is computed from the start of the log at each
+ *   step, and checked each time. The state machine has applied its newest snapshot's entries.
  * - The numbers of batches: only their order matters.
  */
 import { type NodeId, type Slot, slot } from "../../../src/lib/base/ids.ts";
@@ -22,13 +22,17 @@ import type { Prng } from "../../../src/lib/base/prng.ts";
 import { copyOf, isImmutable } from "../../../src/paxos/core/checkpoint.ts";
 import { type Image, ImageQueue, type PersistOp } from "../../../src/paxos/core/model/image.ts";
 import type { CoreOptions } from "../../../src/paxos/core/model/options.ts";
+import type { SnapshotMeta } from "../../../src/paxos/core/model/snapshot.ts";
 import { PaxosReplica } from "../../../src/paxos/core/replica.ts";
 import type { ReplicaState } from "../../../src/paxos/core/state.ts";
 import { type Log, type Logs, runsOf } from "./logs.ts";
 
 export interface Disk {
   readonly image: Image;
+  /** Includes the compacted entries, so that the checks can compare them. No replica gets those. */
   readonly log: Log;
+  /** Every snapshot that the node has taken, oldest first. */
+  readonly snapshots: readonly SnapshotMeta[];
 }
 
 interface Batch {
@@ -159,12 +163,13 @@ export function thaw(frozen: Frozen, node: NodeId, options: CoreOptions): PaxosR
     probation: undefined,
     decidedUnsavedSince,
   });
+  state.appliedThrough = state.snapshots.newest?.slot ?? slot(0);
   return replica;
 }
 
 /** Starts a replica on a disk. `thaw` ends its probation (I4). */
 export function boot(
-  { image, log }: Disk,
+  { image, log, snapshots }: Disk,
   node: NodeId,
   number: number,
   options: CoreOptions,
@@ -176,6 +181,7 @@ export function boot(
     image,
     runs: runsOf(log),
     tail: log.entries,
+    snapshot: snapshots.findLast((meta) => meta.slot <= image.decidedThrough),
   };
   return new PaxosReplica(recovered, options, CONSTANT_PRNG);
 }
@@ -268,8 +274,8 @@ export function frozenText({
   return `${number}|${diskText(disk)}|${onTheWay.join()}|${imageText(memory)}|${log.id}.${cachedFrom}|${textOf(role)}|${highestBallotRound}|${textOf(rest)}`;
 }
 
-export function diskText({ image, log }: Disk): string {
-  return `${imageText(image)}${log.id}`;
+export function diskText({ image, log, snapshots }: Disk): string {
+  return `${imageText(image)}${log.id}[${snapshots.map(({ id }) => id)}]`;
 }
 
 function imageText(image: Image): string {

@@ -19,7 +19,7 @@ export function payloadOf(id: RequestNumber): string {
   return `p${id}`;
 }
 
-/** The disk after one batch, checked for INV-5, INV-7 and W6. */
+/** The disk after one batch, checked for INV-5, INV-7, W6 and S4. */
 export function written(node: NodeId, disk: Disk, log: Log, image: Image): Disk {
   const before = disk.image;
   const details = { node, before: imageText(before), after: imageText(image) };
@@ -53,7 +53,9 @@ export function written(node: NodeId, disk: Disk, log: Log, image: Image): Disk 
     throw new Violation("agreement", "a decided entry never changes", details);
   }
   assertMembers(node, image, log);
-  return { image, log };
+  const after = { image, log, snapshots: disk.snapshots };
+  assertCompaction(node, after);
+  return after;
 }
 
 type Image = Disk["image"];
@@ -70,6 +72,25 @@ function assertMembers(node: NodeId, { configuration, decidedThrough }: Image, l
   }
   if (log.last > decidedThrough && configAt(log, slot(log.last - 1)) !== decided) {
     throw new Violation("config-lemma", "nothing follows undecided members on a disk", details);
+  }
+}
+
+/** Checks S4: a log begins after one of its own entries, which two snapshots cover. */
+function assertCompaction(node: NodeId, { image, log, snapshots }: Disk): void {
+  const { compactedThrough, compactedOrigin, compactedChain, decidedThrough } = image;
+  if (compactedThrough === 0) return;
+  const entry = prefix(log, decidedThrough).entries[compactedThrough - 1];
+  if (entry?.chain !== compactedChain || !sameBallot(entry.origin, compactedOrigin)) {
+    throw new Violation("disk", "an image names the last compacted entry, which is decided", {
+      node,
+      compactedThrough,
+    });
+  }
+  if (compactedThrough > (snapshots.at(-2)?.slot ?? 0)) {
+    throw new Violation("disk", "a node keeps the log after its second newest snapshot", {
+      node,
+      compactedThrough,
+    });
   }
 }
 
@@ -122,7 +143,7 @@ export function assertDurable(
   node: NodeId,
   disk: Disk,
   after: Frozen,
-  { sends, apply }: Effects,
+  { sends, serve, apply }: Effects,
 ): void {
   const { image, log } = disk;
   for (const { message } of sends) {
@@ -133,6 +154,9 @@ export function assertDurable(
         disk: imageText(image),
       });
     }
+  }
+  if (serve.some((facts) => facts.after < image.compactedThrough)) {
+    throw new Violation("disk", "compacted entries are not read from the disk", { node });
   }
   if (apply === undefined) return;
   if (apply.through > after.memory.decidedThrough) {

@@ -3,8 +3,9 @@
  * deterministic and depends on no other node. So each pair of a local state and an input is
  * computed once, however many global states contain it.
  */
-import type { NodeId } from "../../../src/lib/base/ids.ts";
+import type { NodeId, Slot } from "../../../src/lib/base/ids.ts";
 import { InvariantViolation } from "../../../src/lib/base/invariant.ts";
+import { fetchFacts } from "../../../src/paxos/core/catchup.ts";
 import type { Ballot } from "../../../src/paxos/core/model/ballot.ts";
 import type { MemberChange } from "../../../src/paxos/core/model/configuration.ts";
 import type { Effects, Input, RequestNumber } from "../../../src/paxos/core/model/effects.ts";
@@ -32,7 +33,7 @@ import {
   payloadOf,
   written,
 } from "./local-checks.ts";
-import { type Log, Logs } from "./logs.ts";
+import { type Log, Logs, snapshotOf } from "./logs.ts";
 import { type Founders, hearFrom, membersOf } from "./members.ts";
 
 /** What can happen at a node, except the delivery of a message. */
@@ -53,6 +54,13 @@ export type Act =
       readonly change: number;
       readonly informed: readonly NodeId[];
     }
+  /**
+   * C1. A follower requests facts from a peer. This stands for the heartbeat reply that shows the
+   * peer to be ahead, because scopes lose those replies.
+   */
+  | { readonly type: "fetch"; readonly from: NodeId }
+  /** S4. The node stores a snapshot of its state machine, which has applied the log through a slot. */
+  | { readonly type: "snapshot"; readonly through: Slot }
   /** A heartbeat round ends without an answer, and the node resends what is due. */
   | { readonly type: "round" }
   /**
@@ -62,7 +70,15 @@ export type Act =
   | { readonly type: "give-up" };
 
 /** What is counted at each node, so that a scope can limit it. */
-export type Count = "campaigns" | "proposals" | "changes" | "crashes" | "rounds" | "givenUp";
+export type Count =
+  | "campaigns"
+  | "proposals"
+  | "changes"
+  | "crashes"
+  | "rounds"
+  | "givenUp"
+  | "fetches"
+  | "snapshots";
 export type Counts = Readonly<Record<Count, number>>;
 
 export interface Local {
@@ -94,6 +110,9 @@ export interface Outcome {
   readonly refused: readonly string[];
 }
 
+/** Called once for each different pair of a node's state and a message that it receives. */
+export type DeliveryObserver = (before: Frozen, message: ProtocolMessage, outcome: Outcome) => void;
+
 export interface LocalOptions {
   readonly core: CoreOptions;
   readonly nodes: readonly NodeId[];
@@ -102,6 +121,7 @@ export interface LocalOptions {
   readonly changes: readonly MemberChange[];
   /** Types of messages that are always lost. */
   readonly lost: ReadonlySet<ProtocolMessage["type"]>;
+  readonly observe: DeliveryObserver | undefined;
 }
 
 const NONE: Counts = {
@@ -111,6 +131,8 @@ const NONE: Counts = {
   crashes: 0,
   rounds: 0,
   givenUp: 0,
+  fetches: 0,
+  snapshots: 0,
 };
 
 export class Locals {
@@ -138,7 +160,7 @@ export class Locals {
   }
 
   start(node: NodeId): Local {
-    const disk: Disk = { image: this.#genesis().image, log: this.genesis };
+    const disk: Disk = { image: this.#genesis().image, log: this.genesis, snapshots: [] };
     return this.#restart({ id: -1, bare: -1, node, counts: NONE, disk, up: undefined, boot: 0 });
   }
 
@@ -162,6 +184,7 @@ export class Locals {
       const outcome = this.#step(local, input);
       const after = outcome.next.up;
       if (message.type === "sync" && after !== undefined) assertSynced(node, message, up, after);
+      this.#options.observe?.(up, message, outcome);
       return outcome;
     });
   }
@@ -212,6 +235,10 @@ export class Locals {
         if (change === undefined) throw new RangeError(`this scope has no change ${act.change}`);
         return this.#configure(local, up, change, act.informed);
       }
+      case "fetch":
+        return this.#fetch(local, act.from);
+      case "snapshot":
+        return this.#snapshot(local, act.through);
       case "round":
         return this.#step(
           { ...local, counts: { ...counts, rounds: counts.rounds + 1 } },
@@ -254,6 +281,27 @@ export class Locals {
         disk,
         batches: up.batches,
       },
+    );
+  }
+
+  #fetch(local: Local, from: NodeId): Outcome {
+    const { node, up, disk } = local;
+    if (up === undefined) return unchanged(local);
+    const counts = { ...local.counts, fetches: local.counts.fetches + 1 };
+    const replica = thaw(up, node, this.#options.core);
+    fetchFacts(replica.state, from);
+    const effects = replica.step([], 1);
+    return this.#finish({ ...local, counts }, up, effects, { replica, disk, batches: up.batches });
+  }
+
+  #snapshot(local: Local, through: Slot): Outcome {
+    const counts = { ...local.counts, snapshots: local.counts.snapshots + 1 };
+    const meta = snapshotOf(local.disk.log, through);
+    const disk = { ...local.disk, snapshots: [...local.disk.snapshots, meta] };
+    return this.#step(
+      { ...local, counts, disk },
+      { type: "applied", through },
+      { type: "snapshot-made", meta },
     );
   }
 
@@ -389,6 +437,8 @@ const ACTS: readonly Act["type"][] = [
   "give-up",
   "crash",
   "configure",
+  "fetch",
+  "snapshot",
 ];
 
 /** A number for each act that is possible at one node. */
@@ -398,6 +448,10 @@ function keyOf(act: Act): number {
     which = act.batches;
   } else if (act.type === "configure") {
     which = act.informed.reduce((bits, id) => bits | (1 << id), act.change * 0x10);
+  } else if (act.type === "fetch") {
+    which = act.from;
+  } else if (act.type === "snapshot") {
+    which = act.through;
   }
   return ACTS.indexOf(act.type) * 0x100 + which;
 }

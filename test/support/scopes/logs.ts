@@ -13,6 +13,7 @@ import {
 import type { OriginRun } from "../../../src/paxos/core/model/effects.ts";
 import { continues, type Entry } from "../../../src/paxos/core/model/entry.ts";
 import type { PersistOp } from "../../../src/paxos/core/model/image.ts";
+import type { SnapshotMeta } from "../../../src/paxos/core/model/snapshot.ts";
 import { Violation } from "../../../src/testing/cluster/observed.ts";
 
 /** A log, identified by its last entry and its parent. */
@@ -48,7 +49,7 @@ export class Logs {
   after(log: Log, ops: readonly PersistOp[]): Log {
     let result = log;
     for (const op of ops) {
-      if (op.type === "install") throw new Violation("disk", "the scopes have no snapshots");
+      if (op.type === "install") throw new Violation("disk", "no scope installs a snapshot");
       if (op.type === "truncate") {
         result = prefix(result, slot(op.from - 1));
       } else {
@@ -99,6 +100,21 @@ export function configAt(log: Log, at: Slot): Configuration {
     throw new Violation("config-lemma", "a log begins with a configuration");
   }
   return configuration;
+}
+
+/** Describes a snapshot of the log through a slot. The core never reads a snapshot's bytes. */
+export function snapshotOf(log: Log, through: Slot): SnapshotMeta {
+  const { id, entry } = prefix(log, through);
+  if (entry?.slot !== through) throw new RangeError(`this log has no slot ${through}`);
+  return {
+    id: `snapshot-${id}`,
+    slot: through,
+    origin: entry.origin,
+    chain: entry.chain,
+    configuration: configAt(log, through),
+    bytes: 0,
+    sha256: "",
+  };
 }
 
 /** Returns the longest common prefix of the two logs. */

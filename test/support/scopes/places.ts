@@ -2,9 +2,11 @@
  * A node with everything about it that matters to the rest of the cluster: its local state, every
  * message that it has ever sent, and its history for the checker.
  */
-import type { NodeId } from "../../../src/lib/base/ids.ts";
+import type { NodeId, Slot } from "../../../src/lib/base/ids.ts";
+import type { Frozen } from "./frozen.ts";
 import type { HistoryChecker, NodeHistory } from "./history-checker.ts";
 import type { Act, Count, Local, Locals, Message, Outcome } from "./local.ts";
+import { commonPrefix, prefix } from "./logs.ts";
 import { PairMap } from "./state-table.ts";
 
 export interface Place {
@@ -35,15 +37,26 @@ const COUNTED: Readonly<Record<Act["type"], Counted>> = {
   campaign: "campaigns",
   propose: "proposals",
   configure: "changes",
+  fetch: "fetches",
+  snapshot: "snapshots",
   round: "rounds",
   "give-up": "givenUp",
 };
+
+interface PlacesOptions {
+  readonly nodes: readonly NodeId[];
+  /** How many changes of members a leader may be asked for. */
+  readonly changes: number;
+  /** The nodes that may fetch facts by themselves and take snapshots. */
+  readonly compacting: readonly number[];
+}
 
 export class Places {
   readonly #locals: Locals;
   readonly #checker: HistoryChecker;
   readonly #nodes: readonly NodeId[];
   readonly #changes: number;
+  readonly #compacting: readonly number[];
   readonly #byKey = new Map<string, Place>();
   readonly #places: Place[] = [];
   readonly #sets = new MessageSets();
@@ -51,12 +64,16 @@ export class Places {
   readonly #lists = new PairMap();
   readonly #contents: (readonly number[])[] = [[]];
 
-  /** @param changes how many changes of members a leader may be asked for */
-  constructor(locals: Locals, checker: HistoryChecker, nodes: readonly NodeId[], changes: number) {
+  constructor(
+    locals: Locals,
+    checker: HistoryChecker,
+    { nodes, changes, compacting }: PlacesOptions,
+  ) {
     this.#locals = locals;
     this.#checker = checker;
     this.#nodes = nodes;
     this.#changes = changes;
+    this.#compacting = compacting;
   }
 
   get size(): number {
@@ -140,7 +157,7 @@ export class Places {
     return this.#sets.at(set);
   }
 
-  #possible({ up }: Local, informed: Informed): readonly Act[] {
+  #possible({ node, up }: Local, informed: Informed): readonly Act[] {
     if (up === undefined) return [{ type: "restart" }];
     const { role, batches } = up;
     const acts: Act[] = [{ type: "campaign" }, { type: "round" }];
@@ -157,6 +174,11 @@ export class Places {
       }
     }
     if (role.type !== "follower") acts.push({ type: "give-up" });
+    if (!this.#compacting.includes(node)) return acts;
+    if (role.type === "follower") {
+      for (const from of this.#nodes) if (from !== node) acts.push({ type: "fetch", from });
+    }
+    for (const through of listSnapshotSlots(up)) acts.push({ type: "snapshot", through });
     return acts;
   }
 
@@ -180,6 +202,12 @@ export class Places {
     this.#places.push(fresh);
     return fresh;
   }
+}
+
+/** W7. The slots after the newest snapshot that the state machine may have applied. */
+function listSnapshotSlots({ disk, log, memory }: Frozen): readonly Slot[] {
+  const { entries } = commonPrefix(disk.log, prefix(log, memory.decidedThrough));
+  return entries.slice(disk.snapshots.at(-1)?.slot ?? 0).map((entry) => entry.slot);
 }
 
 const NOTHING: readonly number[] = [];

@@ -1,8 +1,8 @@
 /** The scopes that are explored completely, and the text of their reports. */
 import { changingScopes, membersText } from "./changing-scopes.ts";
+import { COMPACTING_SCOPES } from "./compacting-scopes.ts";
 import type { Bounded, Exploration, Scope } from "./explore.ts";
 
-const NONE: Scope["bounds"] = { proposals: 0, changes: 0, crashes: 0, rounds: 0, givenUp: 0 };
 /**
  * The messages that most scopes lose, which is a published limit (docs/internals/testing.md).
  * `two-ballots-hints` and `two-ballots-heartbeat` deliver them.
@@ -24,56 +24,60 @@ const STABLE_SCOPES: readonly Scope[] = [
   {
     name: "one-ballot",
     campaigners: ONE,
-    bounds: { ...NONE, proposals: 2, givenUp: 1 },
+    bounds: { proposals: 2, givenUp: 1 },
     lost: HINTS,
   },
-  { name: "two-ballots", campaigners: TWO, bounds: NONE, lost: HINTS },
-  { name: "three-ballots-back", campaigners: [[1], [2], [1]], bounds: NONE, lost: HINTS },
-  { name: "three-ballots-round", campaigners: [[1], [2], [3]], bounds: NONE, lost: HINTS },
-  { name: "two-ballots-hints", campaigners: TWO, bounds: NONE, lost: ["heartbeat"] },
+  { name: "two-ballots", campaigners: TWO, bounds: {}, lost: HINTS },
+  { name: "three-ballots-back", campaigners: [[1], [2], [1]], bounds: {}, lost: HINTS },
+  { name: "three-ballots-round", campaigners: [[1], [2], [3]], bounds: {}, lost: HINTS },
+  { name: "two-ballots-hints", campaigners: TWO, bounds: {}, lost: ["heartbeat"] },
   {
     name: "two-ballots-heartbeat",
     campaigners: TWO,
-    bounds: { ...NONE, rounds: 1 },
+    bounds: { rounds: 1 },
     lost: ["reject", "nack"],
   },
   {
     name: "two-ballots-fetch",
     campaigners: TWO,
-    bounds: { ...NONE, rounds: 1 },
+    bounds: { rounds: 1 },
     lost: HINTS,
     core: { promiseInlineBytes: 0 },
   },
   {
     name: "two-ballots-no-memory",
     campaigners: TWO,
-    bounds: NONE,
+    bounds: {},
     lost: HINTS,
     core: { promiseInlineBytes: 0, cacheBytes: 0 },
   },
   {
     name: "two-ballots-rounds",
     campaigners: TWO,
-    bounds: { ...NONE, rounds: 1, givenUp: 1 },
+    bounds: { rounds: 1, givenUp: 1 },
     lost: HINTS,
   },
   {
     name: "one-ballot-crash",
     campaigners: ONE,
-    bounds: { ...NONE, proposals: 1, crashes: 1 },
+    bounds: { proposals: 1, crashes: 1 },
     lost: HINTS,
   },
   {
     name: "two-ballots-proposal",
     campaigners: TWO,
-    bounds: { ...NONE, proposals: 1 },
+    bounds: { proposals: 1 },
     lost: HINTS,
   },
-  { name: "two-ballots-crash", campaigners: TWO, bounds: { ...NONE, crashes: 1 }, lost: HINTS },
-  { name: "three-ballots", campaigners: THREE, bounds: NONE, lost: HINTS },
+  { name: "two-ballots-crash", campaigners: TWO, bounds: { crashes: 1 }, lost: HINTS },
+  { name: "three-ballots", campaigners: THREE, bounds: {}, lost: HINTS },
 ];
 
-export const SCOPES: readonly Scope[] = [...STABLE_SCOPES, ...changingScopes(STABLE_SCOPES)];
+export const SCOPES: readonly Scope[] = [
+  ...COMPACTING_SCOPES,
+  ...STABLE_SCOPES,
+  ...changingScopes(STABLE_SCOPES),
+];
 
 /** States that fit into 5 GB. */
 export const MOST_STATES = 150_000_000;
@@ -84,19 +88,22 @@ const WORDS: Readonly<Record<Bounded, string>> = {
   crashes: "crashes",
   rounds: "rounds",
   givenUp: "times given up",
+  fetches: "fetches",
+  snapshots: "snapshots",
 };
 
 export function scopeText(scope: Scope): string {
-  const { name, campaigners, bounds, lost, core } = scope;
+  const { name, campaigners, bounds, compacting, lost, core } = scope;
   const who = campaigners.map((nodes) => nodes.join("|")).join(" ");
   const counts = Object.entries(WORDS).map(
-    ([count, word]) => `${bounds[count as Bounded]} ${word}`,
+    ([count, word]) => `${bounds[count as Bounded] ?? 0} ${word}`,
   );
+  const compacts = compacting === undefined ? "" : `, compaction by ${compacting.join("|")}`;
   const other =
     core === undefined
       ? ""
       : `, ${Object.entries(core).map(([option, value]) => `${option} ${value}`)}`;
-  return `${name}: ${membersText(scope)}, campaigns by ${who}, ${counts.join(", ")}, lost: ${lost.join(" ") || "nothing"}${other}`;
+  return `${name}: ${membersText(scope)}, campaigns by ${who}, ${counts.join(", ")}${compacts}, lost: ${lost.join(" ") || "nothing"}${other}`;
 }
 
 export function explorationText(found: Exploration): string {

@@ -5,6 +5,7 @@ import type { Effects, RequestNumber } from "../../../src/paxos/core/model/effec
 import type { Entry } from "../../../src/paxos/core/model/entry.ts";
 import type {
   AcceptedMessage,
+  FetchRequestMessage,
   LogState,
   ProtocolMessage,
   SyncMessage,
@@ -138,16 +139,39 @@ export function assertSynced(node: NodeId, sync: SyncMessage, before: Frozen, af
   }
 }
 
+/** C2, P6. Facts are decided and stored, and a tail is sent only under a durable promise. */
+export function assertFetched(
+  node: NodeId,
+  request: FetchRequestMessage,
+  { disk, memory }: Frozen,
+  sends: readonly { readonly message: ProtocolMessage }[],
+): void {
+  const facts = prefix(disk.log, memory.decidedThrough);
+  for (const { message } of sends) {
+    if (message.type !== "fetch-reply") continue;
+    const isStored =
+      request.kind === "tail"
+        ? sameBallot(disk.image.promised, request.ballot)
+        : message.entries.every((entry) => hasEntry(facts, entry));
+    if (!isStored) {
+      throw new Violation("ack-durable", "a fetch is answered only from what is on the disk", {
+        node,
+        message: messageText(message),
+        disk: imageText(disk.image),
+      });
+    }
+  }
+}
+
 /** INV-8: the disk already holds what a message claims, and what is applied. */
 export function assertDurable(
   node: NodeId,
-  disk: Disk,
+  { image, log }: Disk,
   after: Frozen,
   { sends, serve, apply }: Effects,
 ): void {
-  const { image, log } = disk;
   for (const { message } of sends) {
-    if (!isCovered(message, disk)) {
+    if (!isCovered(message, image)) {
       throw new Violation("ack-durable", "a message claims only what is on the disk", {
         node,
         message: messageText(message),
@@ -194,7 +218,7 @@ export function assertOutcomes(node: NodeId, { log, memory }: Frozen, effects: E
 }
 
 /** The preconditions for sending, from the protocol's table of messages. */
-function isCovered(m: ProtocolMessage, { image, log }: Disk): boolean {
+function isCovered(m: ProtocolMessage, image: Image): boolean {
   switch (m.type) {
     case "prepare":
     case "sync":
@@ -216,10 +240,7 @@ function isCovered(m: ProtocolMessage, { image, log }: Disk): boolean {
         (m.accepted === undefined || holdsVote(m.accepted, image))
       );
     case "fetch-reply":
-      return (
-        m.decidedThrough <= image.last &&
-        m.entries.every((entry) => entry.slot > m.decidedThrough || hasEntry(log, entry))
-      );
+      return m.decidedThrough <= image.last; // `assertFetched` checks the entries
     default:
       return true;
   }

@@ -27,6 +27,7 @@ import {
 } from "./frozen.ts";
 import {
   assertDurable,
+  assertFetched,
   assertFollows,
   assertOutcomes,
   assertSynced,
@@ -184,6 +185,7 @@ export class Locals {
       const outcome = this.#step(local, input);
       const after = outcome.next.up;
       if (message.type === "sync" && after !== undefined) assertSynced(node, message, up, after);
+      if (message.type === "fetch-request") assertFetched(node, message, up, outcome.sends);
       this.#options.observe?.(up, message, outcome);
       return outcome;
     });

@@ -17,6 +17,17 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     tests: PROPERTY,
   },
   {
+    name: "replicas: a deposed leader's entries agree with every compacted slot (A2, A4)",
+    edits: [
+      {
+        file: "src/paxos/core/acceptor.ts",
+        find: "return end > match && end < log.compactedThrough;",
+        replace: "return false;",
+      },
+    ],
+    tests: PROPERTY,
+  },
+  {
     name: "replicas: an undecided start entry suffices for reads (R1)",
     breaks: ["barrier"],
     edits: [

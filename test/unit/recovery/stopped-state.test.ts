@@ -3,14 +3,17 @@ import { afterEach, describe, expect, test } from "vitest";
 import { channel } from "../../../src/envelope/channel.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
-import type { Slot } from "../../../src/lib/base/ids.ts";
+import { type Slot, slot } from "../../../src/lib/base/ids.ts";
 import type { StateMachine } from "../../../src/log.ts";
 import { takeBlocks } from "../../../src/oracle/blocks.ts";
 import { commandCodec } from "../../../src/oracle/rules/codec.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import type { PaxosNode } from "../../../src/paxos/node/node.ts";
+import type { StoppedLog } from "../../../src/paxos/storage/log-storage.ts";
+import { loneVoter } from "../../../src/paxos/storage/offline/lone-voter.ts";
 import { withStoppedWal } from "../../../src/paxos/storage/offline/stopped-wal.ts";
+import { openWal } from "../../../src/paxos/storage/wal.ts";
 import {
   readStoppedState,
   type StoppedState,
@@ -135,6 +138,70 @@ describe("an application with a custom machine alongside the oracle", () => {
     await expect(stateOf(node)).rejects.toThrow(
       "the log has no oracle entries, only entries for orders",
     );
+  });
+});
+
+describe("a snapshot that ends among the undecided entries", () => {
+  const withLog = <T>(id: number, use: (log: StoppedLog) => Promise<T>): Promise<T> =>
+    withStoppedWal({ directory: "/data", disk: world.disk(id) }, use);
+
+  /** Returns the state of an export or a recovery, and the snapshots that a recovery keeps. */
+  async function recover(log: StoppedLog) {
+    const state = await readStoppedState(log, { withUndecided: true });
+    const recovered = await loneVoter(log, { address: "a:1", nowMs: 1, commandsOf: () => [] });
+    const kept: string[] = [];
+    for await (const { id } of recovered.snapshots) kept.push(id);
+    return { contents: contentsOf(state), kept };
+  }
+
+  test("is ignored if a deposed leader has downloaded it, but not installed it", async () => {
+    await startOracles(3, 7);
+    const { node } = await world.leader();
+    const deposed = node.node;
+    const peer = (deposed % 3) + 1;
+    const others = world.ids.filter((id) => id !== deposed);
+    for (const id of others) world.crash(id);
+    for (let at = 0; at < 30; at++) {
+      void channel(node, "oracle").propose(takeBlocks({ key: "discarded", count: 1 }));
+    }
+    await world.pass(100);
+    world.crash(deposed);
+    for (const id of others) await start(id, 7);
+    await takeOver();
+    await takeNumbers(10);
+    await world.pass(1_000);
+    world.crash(peer);
+    const before = await withLog(deposed, recover);
+
+    const storage = await openWal({ directory: "/data", node: deposed, disk: world.disk(deposed) });
+    await withLog(peer, async ({ snapshots, readSnapshot }) => {
+      const meta = snapshots.at(-1) ?? expect.unreachable("the successor has a snapshot");
+      const { decidedThrough, last } = storage.recovered().image;
+      expect(meta.slot).toBeGreaterThan(decidedThrough);
+      expect(meta.slot).toBeLessThan(last);
+      const sink = await storage.stageSnapshot(meta.id);
+      await sink.write(await readSnapshot(meta.id, 0, meta.bytes));
+      await sink.finish(meta);
+    });
+    await storage.close();
+    expect(await withLog(deposed, recover)).toEqual(before);
+  });
+
+  test("is used if it is the node's own, and the disk lacks only the decision", async () => {
+    await startOracles(3, 7);
+    await takeNumbers(30);
+    await world.pass(1_000);
+    world.crash(1);
+    await withLog(1, async (log) => {
+      const { image = expect.unreachable("the node has a log"), snapshots } = log;
+      const newest = snapshots.at(-1) ?? expect.unreachable("the node has a snapshot");
+      const decidedThrough = slot(newest.slot - 1);
+      expect(image.compactedThrough, "the log alone is not enough").toBeGreaterThan(0);
+      expect(image.compactedThrough).toBeLessThanOrEqual(decidedThrough);
+      const lagging = { ...log, image: { ...image, decidedThrough }, snapshots: [newest] };
+      const { contents: expected } = await recover(log);
+      expect(await recover(lagging)).toEqual({ contents: expected, kept: [newest.id] });
+    });
   });
 });
 

@@ -700,6 +700,28 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/sim/client/aborted-calls.property.test.ts"],
   },
   {
+    name: "sessions: a new client does not retry an ambiguous refusal",
+    edits: [
+      {
+        file: "src/client/sequences/sessions.ts",
+        find: "maxMs: 1_000,",
+        replace: "maxMs: 0,",
+      },
+    ],
+    tests: ["test/unit/client/sessions.test.ts"],
+  },
+  {
+    name: "sessions: an ambiguous refusal is retried for the whole deadline",
+    edits: [
+      {
+        file: "src/client/sequences/sessions.ts",
+        find: "deadlineShare: 0.25",
+        replace: "deadlineShare: 1",
+      },
+    ],
+    tests: ["test/unit/client/sessions.test.ts"],
+  },
+  {
     name: "sessions: a request that may have been granted is sent in a new session",
     breaks: ["one-block"],
     edits: [

@@ -158,6 +158,8 @@ export class Call {
    * The failure of an earlier attempt that may have been applied. Set only for idempotent requests.
    */
   #uncertainty: string | undefined;
+  /** When an ambiguous refusal becomes final. Set by the first one. */
+  #patientUntil: number | undefined;
 
   constructor(context: RetryContext, method: Method, limits: CallLimits) {
     this.#context = context;
@@ -264,7 +266,13 @@ export class Call {
     if (isFromLeader(this.#method, reply)) {
       leaders.acceptHint({ endpoint, epoch: undefined }, timers.now());
     }
-    if (reply.type !== "answer") return classifyFailure(this.#method, endpoint, reply);
+    if (reply.type !== "answer") {
+      const verdict = classifyFailure(this.#method, endpoint, reply);
+      if (verdict.type !== "final" || verdict.isAmbiguous !== true) return verdict;
+      this.#patientUntil ??= timers.now() + (this.#limits.patienceMs ?? 0);
+      if (timers.now() >= this.#patientUntil) return verdict;
+      return { type: "lost", reason: "transport", detail: reply.details, mayBeApplied: false };
+    }
     const isRead = REPEATS[this.#method] === "read";
     const reading = read(reply.value, this.#uncertainty !== undefined);
     if (reading.type === "not-leader") return { type: "not-leader", hint: reply.hint };

@@ -6,7 +6,8 @@
  */
 
 import { epochFromParts } from "../../lib/base/epoch.ts";
-import { OracleError } from "../../lib/base/errors.ts";
+import { type ErrorCode, OracleError } from "../../lib/base/errors.ts";
+import { CLAIMS_NOT_ACTIVE } from "../../lib/base/released-wording.ts";
 import { type BlockRequest, checkBatch } from "../arguments.ts";
 import { type CallLimits, limitsLeft } from "../limits.ts";
 import type { SequenceBlock } from "../results.ts";
@@ -33,13 +34,21 @@ import { waitFor } from "./wait-for.ts";
 const IDLE_MS = 3_600_000;
 /** After a server refuses to open a session, calls are made without one for this many ms. */
 const REOPEN_DELAY_MS = 10_000;
+/**
+ * How long a new client retries an ambiguous refusal before it continues without a session. The
+ * share of the deadline leaves time for the last backoff, and for the request itself.
+ */
+const PATIENCE = { maxMs: 1_000, deadlineShare: 0.25 };
 /** Bounds of the two parts of a serial. Their sum stays well below 2^53, the servers' limit. */
 const SERIAL = { randomBelow: 2 ** 52, clockBelow: 2 ** 51 };
 /** The remaining serials, which are reserved for the parts of refused shared blocks. */
 const PART_SERIALS = { from: SERIAL.randomBelow + SERIAL.clockBelow, count: 2 ** 51 };
 /** Maximum time by which closing a session delays `close()`, in ms. */
 const CLOSE_MS = 200;
-/** A call uses the current session and at most one new session, then continues without one. */
+/**
+ * The number of sessions that may refuse one call. If a new one is evicted before its first request, the
+ * servers have too few for their clients, and the call continues without one.
+ */
 const SESSIONS_PER_CALL = 2;
 
 /** Readings of the monotonic clock and the wall clock, in ms. */
@@ -53,6 +62,7 @@ class SequenceSession {
   readonly id: number;
   /** When the last answered request began. */
   usedAt: Moment;
+  hasGranted = false;
   readonly #base: number;
   #last: number;
   /** Serials whose answers are still needed, in ascending order. */
@@ -108,8 +118,10 @@ export class SequenceSessions {
   readonly #random: () => number;
   readonly #queue: SequenceQueue;
   #session: SequenceSession | undefined;
-  /** Settles when the pending attempt to open a session succeeds or fails. */
-  #opening: Promise<unknown> | undefined;
+  /** The pending attempt to open a session. It resolves to `undefined` if none is available. */
+  #opening: Promise<SequenceSession | undefined> | undefined;
+  /** What the servers' latest answer to `OpenSession` has shown. */
+  #support: "unknown" | "present" | "absent" = "unknown";
   #isRefusedUntil = 0;
   /** Whether the missing session has been logged since the last successful request in a session. */
   #hasWarned = false;
@@ -140,7 +152,7 @@ export class SequenceSessions {
     const { timers } = this.#context;
     const endsAt = timers.now() + limits.deadlineMs;
     let left = limits;
-    for (let used = 1; ; used++) {
+    for (let refusals = 0; ; ) {
       let session = this.#current();
       if (session === undefined) {
         session = await this.#open(left);
@@ -152,9 +164,12 @@ export class SequenceSessions {
       if (!result.isOfSession && !result.isOverload) throw result.sessionError(shown);
       this.#onSessionRefused(session, result.message);
       if (result.isUncertain) throw result.sessionError(shown);
-      if (used === SESSIONS_PER_CALL) {
+      // A burst of this client's calls can fill any number of sessions.
+      if (!result.isOverload || !session.hasGranted) refusals += 1;
+      if (refusals === SESSIONS_PER_CALL) {
         // A new session has no answers, so the limit of all sessions together has been reached.
-        if (result.isOverload) this.#isRefusedUntil = timers.now() + REOPEN_DELAY_MS;
+        // It lasts only until the leader has evicted others.
+        if (result.isOverload) throw result.sessionError(shown);
         this.#warnWithoutSession(result.message);
         return undefined;
       }
@@ -287,13 +302,25 @@ export class SequenceSessions {
         this.#opening = opening;
         return await opening; // resumes ahead of the waiting callers, preserving call order
       }
-      await waitFor(this.#context, this.#opening, "session", left);
+      const other = this.#opening;
+      await waitFor(this.#context, other, "session", left);
+      // The callers share a refusal, because they would otherwise ask one after another.
+      try {
+        if ((await other) === undefined) return undefined;
+      } catch (error) {
+        if (hasCode(error, "TSO_OVERLOADED")) throw error;
+      }
     }
   }
 
-  async #openNow(limits: CallLimits): Promise<SequenceSession | undefined> {
+  async #openNow({
+    deadlineMs,
+    givenMs,
+    signal,
+  }: CallLimits): Promise<SequenceSession | undefined> {
     const { timers } = this.#context;
     const startedAt = this.#moment();
+    const limits = { deadlineMs, givenMs, signal, patienceMs: this.#choosePatienceMs(deadlineMs) };
     try {
       const id = await this.#calls.run("openSession", {}, limits, ({ id, epoch }) =>
         epoch === undefined || id > BigInt(Number.MAX_SAFE_INTEGER)
@@ -303,6 +330,7 @@ export class SequenceSessions {
             }
           : { type: "value", value: Number(id), epoch: epochFromParts(epoch.hi, epoch.lo) },
       );
+      this.#support = "present";
       this.#session = new SequenceSession(
         id,
         Math.floor(this.#random() * SERIAL.randomBelow),
@@ -310,11 +338,22 @@ export class SequenceSessions {
       );
       return this.#session;
     } catch (error) {
-      if (!(error instanceof OracleError) || !REFUSALS.has(error.code)) throw error;
-      this.#isRefusedUntil = timers.now() + REOPEN_DELAY_MS;
+      if (!hasCode(error, "TSO_SERVER_ERROR")) throw error;
+      // The missing member may arrive at any moment, so the next call asks again.
+      if (!error.detail.includes(CLAIMS_NOT_ACTIVE)) {
+        this.#support = "absent";
+        this.#isRefusedUntil = timers.now() + REOPEN_DELAY_MS;
+      }
       this.#warnWithoutSession(error.detail);
       return undefined;
     }
+  }
+
+  /** An ambiguous refusal is taken to mean what the servers' latest answer has shown. */
+  #choosePatienceMs(deadlineMs: number): number {
+    if (this.#support === "present") return Number.POSITIVE_INFINITY;
+    if (this.#support === "absent") return 0;
+    return Math.min(PATIENCE.maxMs, PATIENCE.deadlineShare * deadlineMs);
   }
 
   async #sendInSession(
@@ -333,6 +372,7 @@ export class SequenceSessions {
       session.end(serial);
       if (!(result instanceof Refused)) {
         session.usedAt = startedAt;
+        session.hasGranted = true;
         this.#hasWarned = false;
       }
       return result;
@@ -382,21 +422,15 @@ function derivePartSerial(serial: number, { skip }: ValuesPart): number {
   return PART_SERIALS.from + block * SHARED_COUNT_MAX + (skip & (SHARED_COUNT_MAX - 1));
 }
 
-/** Error codes from servers that do not support sessions or already have too many. */
-const REFUSALS: ReadonlySet<string> = new Set([
-  "TSO_SERVER_ERROR",
-  "TSO_OVERLOADED",
-  "TSO_LIMIT_REACHED",
-  "TSO_INVALID_ARGUMENT",
-]);
+function hasCode(error: unknown, code: ErrorCode): error is OracleError {
+  return error instanceof OracleError && error.code === code;
+}
 
 /**
  * Treats TSO_SERVER_ERROR as a lost session and rethrows other errors. The servers may have been
  * replaced by ones without session support, in which case the request had no effect.
  */
 function recoverLostSession(error: unknown): Refused {
-  if (error instanceof OracleError && error.code === "TSO_SERVER_ERROR") {
-    return Refused.withoutSession(error.detail);
-  }
+  if (hasCode(error, "TSO_SERVER_ERROR")) return Refused.withoutSession(error.detail);
   throw error;
 }

@@ -13,6 +13,12 @@ export const STORE_UNAVAILABLE = `${NOT_LEADER}: the store is unavailable: `;
 /** Begins a RESOURCE_EXHAUSTED message if the condition is temporary. */
 export const OVERLOAD = "overloaded";
 
+/** The RESOURCE_EXHAUSTED message of a server on which sequence sessions are turned off. */
+export const NO_SESSIONS = "this server keeps no sessions";
+
+/** Begins the UNIMPLEMENTED message of a leader that cannot activate the format of claims yet. */
+export const CLAIMS_NOT_ACTIVE = "the first claim needs every member";
+
 /** Begins a server's PERMISSION_DENIED message, and is followed by the user's name. */
 export const DENIED_USER = 'user "';
 

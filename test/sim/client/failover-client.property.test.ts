@@ -1,13 +1,13 @@
 /** Every way to take sequence values, from real clients on faulty links to a real server. */
 import fc from "fast-check";
 import { expect } from "vitest";
-import type { Reply } from "../../../src/client/connection/transport.ts";
+import type { Method, Reply } from "../../../src/client/connection/transport.ts";
 import type { OracleClient } from "../../../src/client/oracle-client.ts";
 import type { SequenceBlock } from "../../../src/client/results.ts";
 import type { SequenceOptions } from "../../../src/client/sequences/options.ts";
 import { OracleError } from "../../../src/lib/base/errors.ts";
 import { createPrng, type Prng } from "../../../src/lib/base/prng.ts";
-import { OVERLOAD } from "../../../src/lib/base/released-wording.ts";
+import { OUTCOME_UNKNOWN, OVERLOAD } from "../../../src/lib/base/released-wording.ts";
 import { Status } from "../../../src/lib/grpc/core/status.ts";
 import { FailoverCluster } from "../../../src/testing/failover/cluster.ts";
 import { InvoiceTable } from "../../support/client/invoice-table.ts";
@@ -41,6 +41,12 @@ const UNCERTAIN_STATUSES = [
 ] as const;
 const DENIED = { code: Status.PERMISSION_DENIED, message: "the access rules have changed" };
 const FULL = { code: Status.RESOURCE_EXHAUSTED, message: `${OVERLOAD}: there is no room` };
+const TEMPORARY_FAILURES = [
+  createStatus(Status.UNAVAILABLE),
+  createStatus(FULL.code, FULL.message),
+  createStatus(Status.INTERNAL, `the write failed (${OUTCOME_UNKNOWN})`),
+] as const;
+const REFUSAL_RATES: Partial<Record<Method, number>> = { openSession: 0.8, claimSeq: 0.3 };
 const SESSION_REFUSALS = {
   kept: DENIED,
   evicted: { code: Status.NOT_FOUND, message: "unknown session" },
@@ -278,31 +284,39 @@ class Shop {
     const { callsMax } = this.#plan;
     const checkSequences = this.#prng.chance(0.7);
     const options = { deadlineMs: DEADLINE_MS, attemptTimeoutMs: 500, callsMax, checkSequences };
-    return new TappedClient(this.#cluster, options, (sent) => this.#chooseFate(sent)).client;
+    let hasHadSession = false;
+    return new TappedClient(this.#cluster, options, (sent) => {
+      hasHadSession ||= sent.method === "claimSeq" && sent.request.requests.some(isInSession);
+      return this.#chooseFate(sent, hasHadSession);
+    }).client;
   }
 
-  #chooseFate(sent: SentRequest): Fate {
+  #chooseFate(sent: SentRequest, hasHadSession: boolean): Fate {
     const prng = this.#prng;
     const { method } = sent;
     if (method === "getSeq" || method === "getSeqBatch") reached.add("no session");
     if (!this.#isFaulty) return {};
     if (method === "claimSeq" && this.#cluster.now < this.#outageEndsAt) return { replyMs: "lost" };
     if (!prng.chance(this.#plan.faultRate)) return {};
-    // Any final status for this method makes the client continue without a session.
+    // A client continues without a session after a proxy's denial. If it has had none, it also does
+    // after a status that a proxy may mean as one ("Retries" in docs/reference/client.md).
     const needsSession = method === "openSession" && this.#plan.sessions !== "refused";
-    if (!needsSession && prng.chance(method === "claimSeq" ? 0.3 : 0.1)) {
+    if (!needsSession && prng.chance(REFUSAL_RATES[method] ?? 0.1)) {
       return { requestMs: "lost", substitute: this.#refuse(sent) };
     }
     const ms = prng.pick([20, 600, 1.5 * DEADLINE_MS]);
     const requestMs = prng.pick([0, 0, 0, ms, "lost"] as const);
-    const code = needsSession ? Status.UNAVAILABLE : prng.pick(UNCERTAIN_STATUSES);
+    const isTemporary = needsSession && (!hasHadSession || prng.chance(0.5));
+    const status = isTemporary
+      ? prng.pick(TEMPORARY_FAILURES)
+      : createStatus(prng.pick(UNCERTAIN_STATUSES));
     return prng.pick<Fate>([
       { requestMs: ms },
       { replyMs: ms },
       { requestMs, replyMs: "lost" },
       { substitute: BROKEN },
       { requestMs, substitute: BROKEN },
-      { requestMs, substitute: createStatus(code) },
+      { requestMs, substitute: status },
     ]);
   }
 
@@ -319,6 +333,10 @@ class Shop {
     }));
     return { type: "answer", value: { answers, epoch: { hi: 0n, lo: 0n } } };
   }
+}
+
+function isInSession({ session }: { readonly session?: object | undefined }): boolean {
+  return session !== undefined;
 }
 
 async function take(

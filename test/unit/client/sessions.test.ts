@@ -1,11 +1,12 @@
 /** Sessions of clients: lost, refused, idle, or cloned with their process. */
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
 import { readLostRequest, textOf } from "../../../src/client/sequences/lost-request.ts";
 import type { LogFields } from "../../../src/lib/base/logger.ts";
 import { createPrng } from "../../../src/lib/base/prng.ts";
 import { Status } from "../../../src/lib/grpc/core/status.ts";
 import { ScriptedWorld } from "../../support/client/client-world.ts";
+import { createStatus } from "../../support/client/tapped-client.ts";
 
 test("clients that were given the same session before and after a recovery get different values", async () => {
   const prng = createPrng(1);
@@ -92,6 +93,9 @@ const REFUSALS = {
   closed: refusal(Status.NOT_FOUND, "unknown session 1"),
   full: refusal(Status.RESOURCE_EXHAUSTED, "overloaded: 1000000 answers are kept already"),
 };
+const TURNED_OFF = createStatus(Status.RESOURCE_EXHAUSTED, "this server keeps no sessions");
+/** A client replaces its session after this time. */
+const IDLE_MS = 61 * 60_000;
 const LOST = { type: "lost", sent: true, reason: "transport", details: "scripted drop" };
 
 test.each(["closed", "full"] as const)("a session that is %s is replaced", async (why) => {
@@ -104,17 +108,26 @@ test.each(["closed", "full"] as const)("a session that is %s is replaced", async
 });
 
 test.each([
-  ["closed", 4],
-  ["full", 2],
-] as const)("if new sessions are %s too, calls continue without one", async (why, opened) => {
+  ["are closed too", REFUSALS.closed],
+  ["cannot be used through a proxy", createStatus(Status.UNIMPLEMENTED)],
+])("if new sessions %s, calls continue without one", async (_, reply) => {
   const { take, methods, events } = watchedClient((method) =>
-    method === "claimSeq" ? REFUSALS[why] : undefined,
+    method === "claimSeq" ? reply : undefined,
   );
   const first = await take();
   const second = await take();
   expect(second.start).toBe(first.start + 1n);
-  expect(methods.filter((method) => method === "openSession")).toHaveLength(opened);
+  expect(methods.filter((method) => method === "openSession")).toHaveLength(4);
   expect(events.filter((event) => event === "session-unavailable")).toHaveLength(1);
+});
+
+test("if new sessions are full too, the call fails, and the next one has a session", async () => {
+  const { take, methods } = watchedClient((method, count) =>
+    method === "claimSeq" && count <= 2 ? REFUSALS.full : undefined,
+  );
+  expect(await take()).toMatchObject({ code: "TSO_OVERLOADED" });
+  expect(await take()).toMatchObject({ count: 1 });
+  expect(methods).not.toContain("getSeq");
 });
 
 test.each([
@@ -131,14 +144,112 @@ test.each([
 });
 
 test("a refused session is logged once", async () => {
-  const full = { type: "status", code: Status.RESOURCE_EXHAUSTED, details: "there are 1 sessions" };
   const { world, take, events } = watchedClient((method) =>
-    method === "openSession" ? full : undefined,
+    method === "openSession" ? TURNED_OFF : undefined,
   );
   await take();
   await world.run(60_000);
   expect(await take()).toMatchObject({ count: 1 });
   expect(events).toEqual(["session-unavailable"]);
+});
+
+/** A client whose `OpenSession` gets `reply` from `fromMs` until `untilMs`. */
+function refusedClient(reply: object, untilMs = Number.POSITIVE_INFINITY, fromMs = 0) {
+  const watched = watchedClient((method) => {
+    const { now } = watched.world;
+    if (now < fromMs || now >= untilMs) return undefined;
+    return method === "openSession" ? reply : undefined;
+  });
+  const takeMany = async (count: number, deadlineMs = 10_000) => {
+    const { world, client } = watched;
+    const calls = Array.from({ length: count }, () =>
+      client.getSeq("invoices", 1, { deadlineMs }).then(
+        () => "granted",
+        (error) => error.code,
+      ),
+    );
+    await world.run(world.now + Math.min(deadlineMs, 4_000));
+    return Promise.all(calls);
+  };
+  return { ...watched, takeMany };
+}
+
+test.each([
+  ["Rust tsoracle", createStatus(Status.UNIMPLEMENTED, "")],
+  ["a server whose sessions are turned off", TURNED_OFF],
+  ["a proxy without the route", createStatus(Status.NOT_FOUND)],
+  ["a proxy that denies the method", createStatus(Status.PERMISSION_DENIED)],
+])("the refusal of %s is believed immediately, and remembered", async (_, reply) => {
+  const { take, methods } = refusedClient(reply);
+  await take();
+  await take();
+  expect(methods).toEqual(["openSession", "getSeq", "getSeq"]);
+});
+
+test("a client that has had a session continues without one if sessions are turned off", async () => {
+  const { world, take, methods } = refusedClient(TURNED_OFF, undefined, 1_000);
+  await take();
+  await world.run(IDLE_MS);
+  expect(await take()).toMatchObject({ count: 1 });
+  expect(methods.slice(-2)).toEqual(["openSession", "getSeq"]);
+});
+
+test("an overload fails all calls that wait for a session, and is not remembered", async () => {
+  const overload = createStatus(Status.RESOURCE_EXHAUSTED, "overloaded: the disk is nearly full");
+  const { takeMany, methods } = refusedClient(overload, 100);
+  expect(await takeMany(3)).toEqual(Array(3).fill("TSO_OVERLOADED"));
+  expect(await takeMany(1)).toEqual(["granted"]);
+  expect(methods).toEqual(["openSession", "openSession", "claimSeq"]);
+});
+
+test.each([
+  ["a failed write", createStatus(Status.INTERNAL, "storage (the outcome is unknown)")],
+  ["a shutdown", createStatus(Status.UNAVAILABLE, "closed")],
+  ["a takeover", createStatus(Status.FAILED_PRECONDITION, "not leader")],
+  ["a proxy's timeout", createStatus(Status.DEADLINE_EXCEEDED)],
+])("a new client outlasts %s, and gets a session", async (_, reply) => {
+  const { takeMany, methods } = refusedClient(reply, 3_000);
+  expect(await takeMany(1)).toEqual(["granted"]);
+  expect(methods).not.toContain("getSeq");
+});
+
+test("calls use a session as soon as the cluster can activate its format", async () => {
+  const details = "the first claim needs every member, and these cannot be reached: node 3";
+  const { takeMany, methods } = refusedClient(createStatus(Status.UNIMPLEMENTED, details), 100);
+  expect([...(await takeMany(2)), ...(await takeMany(1))]).toEqual(Array(3).fill("granted"));
+  expect(methods).toEqual(["openSession", "getSeq", "getSeq", "openSession", "claimSeq"]);
+});
+
+describe.each([
+  ["a full session table", createStatus(Status.RESOURCE_EXHAUSTED, "there are 1 sessions")],
+  ["a driver's exception", createStatus(Status.INTERNAL, "internal error: no connection")],
+  ["a proxy's rate limit", createStatus(Status.RESOURCE_EXHAUSTED)],
+  ["a proxy's failure", createStatus(Status.UNKNOWN)],
+])("the ambiguous status of %s", (_, reply) => {
+  test("does not cost a new client its session if it ends within a second", async () => {
+    const { takeMany, methods } = refusedClient(reply, 900);
+    expect(await takeMany(1)).toEqual(["granted"]);
+    expect(methods).not.toContain("getSeq");
+  });
+
+  test.each([10_000, 400])("lets a call of %d ms succeed if it persists", async (deadlineMs) => {
+    const { world, takeMany, methods } = refusedClient(reply);
+    world.at(1_600, () => expect(methods.at(-1)).toBe("getSeq"));
+    expect(await takeMany(1, deadlineMs)).toEqual(["granted"]);
+    await world.run(20_000);
+    methods.length = 0;
+    await takeMany(1);
+    expect(methods, "only the first call waits").toEqual(["openSession", "getSeq"]);
+  });
+
+  test("never makes a client that has had a session continue without one", async () => {
+    const { world, take, takeMany, methods } = refusedClient(reply, IDLE_MS + 5_000, 1_000);
+    await take();
+    await world.run(IDLE_MS);
+    expect(await takeMany(1, 3_000)).toEqual(["TSO_DEADLINE"]);
+    expect(await takeMany(1)).toEqual(["granted"]);
+    expect(methods).not.toContain("getSeq");
+  });
 });
 
 test.each([0, 1, 2, 3, 4, 5])(

@@ -5778,7 +5778,8 @@ export const NodeServiceDefinition = {
     /**
      * Opens a session, which lets a client library safely retry requests that have no application
      * claim. A session expires two hours after its last request, or earlier if the leader evicts it
-     * to make room. UNIMPLEMENTED and RESOURCE_EXHAUSTED mean that no session is available.
+     * to make room. UNIMPLEMENTED means that the server cannot keep sessions. RESOURCE_EXHAUSTED is
+     * temporary, unless its message is "this server keeps no sessions".
      * Another user's session counts as unknown, until a restart or a leader change.
      */
     openSession: {

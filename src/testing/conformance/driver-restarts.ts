@@ -107,7 +107,8 @@ export async function windowOverRestart(fixture: DriverFixture): Promise<void> {
 export async function raisedLimits(fixture: DriverFixture): Promise<void> {
   const epoch = await fixture.takeOver();
   const missing = bindFormatCheck(fixture.driver)?.(2);
-  if (missing === undefined || missing.length > 0) return; // the driver cannot accept this command
+  // `membersWithoutFormat` is optional, and a leader uses format 2 only while that list is empty.
+  if (missing === undefined || missing.length > 0) return;
   const limits = { ...DEFAULT_LIMITS, maxKeys: DEFAULT_LIMITS.maxKeys + 1 };
   const asked = { ...limits, maxLeases: 1 };
   const raised = await fixture.applied("limits-raised", {

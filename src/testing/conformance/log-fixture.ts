@@ -175,6 +175,10 @@ export class LogFixture {
     return proposal;
   }
 
+  hasProposed(text: string): boolean {
+    return this.#proposals.some((proposal) => proposal.text === text);
+  }
+
   /** Proposes at the current leader until one proposal is applied. */
   async applied(): Promise<Extract<ProposalOutcome, { type: "applied" }>> {
     for (;;) {
@@ -189,7 +193,7 @@ export class LogFixture {
     }
   }
 
-  /** Retries a barrier until it resolves. A barrier may reject while there is no leader. */
+  /** Retries a barrier until it resolves. `ReplicatedLog.barrier` rejects without a quorum. */
   async barrier(node: number): Promise<void> {
     for (;;) {
       const shown = await this.log(node)
@@ -241,6 +245,7 @@ export class LogFixture {
     return this.#successor(async () => {
       for (const node of nodes) this.#node(node).isOver = true;
       const logs = await restart(nodes);
+      // D4. The outcome of a proposal whose process has stopped is unknown.
       for (const proposal of this.#proposals) {
         if (nodes.includes(proposal.node)) {
           proposal.outcome ??= { type: "unknown", reason: "closed" };
@@ -262,6 +267,7 @@ export class LogFixture {
    * applied the same entries and that each proposal's reported outcome is correct.
    */
   async agree(): Promise<void> {
+    // "Proposal outcomes are final" needs no progress, which a stopped node may have ended.
     if (this.#nodes.every(({ isOver }) => !isOver)) {
       const open = this.#proposals.filter(({ outcome }) => outcome === undefined);
       // A log may learn that an entry was superseded only when another one is decided in its slot.

@@ -188,7 +188,7 @@ async function oldRoundConfirmsNothing(fixture: LogFixture): Promise<void> {
     const successor = await fixture.leader(epoch);
     const late = fixture.log(node).confirm(epoch);
     await fixture.rejoin(node);
-    await early; // called before the change, so either result is correct
+    await early; // R6. It was called before the change, so either result is correct.
     assertNotConfirmed(await late, epoch, successor.epoch);
   }
 }
@@ -209,7 +209,7 @@ async function barrierAfterIsolation(fixture: LogFixture): Promise<void> {
       .barrier()
       .then(
         () => fixture.machine(node).through,
-        () => undefined, // it may reject: an isolated node cannot know what was decided
+        () => undefined, // `ReplicatedLog.barrier` rejects without a quorum.
       );
     await fixture.applied();
     await fixture.rejoin(node);

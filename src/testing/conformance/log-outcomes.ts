@@ -56,7 +56,10 @@ export function assertOutcomes(
   assert.ok(repeated === undefined, `propose() reported entry ${repeated} to two proposals`);
 }
 
-/** Nodes may have applied a different number of entries. @returns the longest list */
+/**
+ * Checks "A decided entry is final", under which a node may lag behind the others.
+ * @returns the longest list
+ */
 function assertSameEntries(applied: readonly (readonly RecordedEntry[])[]) {
   const longest = applied.reduce((one, other) => (other.length > one.length ? other : one), []);
   for (const [node, entries] of applied.entries()) {

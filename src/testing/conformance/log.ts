@@ -9,7 +9,7 @@ import { encodeUtf8 } from "../../lib/base/encoding/bytes.ts";
 import { epoch } from "../../lib/base/epoch.ts";
 import { isError } from "../../lib/base/errors.ts";
 import { bindChannelCheck } from "../../lib/base/member-checks.ts";
-import type { Leadership } from "../../log.ts";
+import type { Leadership, ProposalOutcome, ReplicatedLog } from "../../log.ts";
 import { assertEqual, assertRejection } from "./assertions.ts";
 import { LogFixture, type LogTest } from "./log-fixture.ts";
 import { type LogPower, type MakeLogs, MissingPower } from "./log-hooks.ts";
@@ -125,34 +125,39 @@ async function ownEntry(fixture: LogFixture): Promise<void> {
 }
 
 async function copiesCommand(fixture: LogFixture): Promise<void> {
-  const { node } = await fixture.leader();
-  for (const command of [encodeUtf8("as it was"), Buffer.from("as it was")]) {
-    const proposed = fixture.log(node).propose(command);
-    command.fill(0x78);
-    const outcome = await proposed;
-    if (outcome.type === "applied") {
-      assertEqual(
-        fixture.machine(node).at(outcome.slot)?.text,
-        "as it was",
-        "command that was applied after its bytes were overwritten when propose() had returned",
-      );
-    }
+  for (const encode of [encodeUtf8, (text: string) => Buffer.from(text)]) {
+    const text = await applyDirectly(fixture, (log) => {
+      const command = encode("as it was");
+      const proposed = log.propose(command);
+      command.fill(0x78);
+      return proposed;
+    });
+    assertEqual(
+      text,
+      "as it was",
+      "command that was applied after its bytes were overwritten when propose() had returned",
+    );
   }
 }
 
 async function keepsBytes(fixture: LogFixture): Promise<void> {
   const command = Uint8Array.from({ length: 256 }, (_, byte) => byte);
+  const text = await applyDirectly(fixture, (log) => log.propose(command));
+  assert.ok(
+    text === Buffer.from(command).toString("hex"),
+    "apply() must receive the bytes of a command unchanged: do not store it as text",
+  );
+}
+
+/** Proposes at the current leader until that succeeds, and returns what its machine has recorded. */
+async function applyDirectly(
+  fixture: LogFixture,
+  propose: (log: ReplicatedLog) => Promise<ProposalOutcome>,
+): Promise<string | undefined> {
   for (;;) {
     const { node } = await fixture.leader();
-    const outcome = await fixture.log(node).propose(command);
-    if (outcome.type === "applied") {
-      const isIntact =
-        fixture.machine(node).at(outcome.slot)?.text === Buffer.from(command).toString("hex");
-      return assert.ok(
-        isIntact,
-        "apply() must receive the bytes of a command unchanged: do not store it as text",
-      );
-    }
+    const outcome = await propose(fixture.log(node));
+    if (outcome.type === "applied") return fixture.machine(node).at(outcome.slot)?.text;
     await turn();
   }
 }
@@ -267,7 +272,7 @@ async function followerRefuses(fixture: LogFixture): Promise<void> {
     });
     const outcome = await fixture.propose(follower).settled;
     const known = fixture.leadershipAt(follower);
-    // If the leader has changed in the meantime, the outcome may refer to either leader.
+    // D5. If the leader has changed in the meantime, the hint may name either leader.
     if (known?.role !== "follower" || known.leader?.epoch !== leader.epoch) continue;
     assertEqual(
       outcome,
@@ -303,7 +308,7 @@ async function barrierAborted(fixture: LogFixture): Promise<void> {
   const controller = new AbortController();
   const asked = fixture.log(node).barrier({ signal: controller.signal });
   controller.abort(reason);
-  // It may also have resolved before the abort.
+  // `ReplicatedLog.barrier` rejects only if it has not resolved before the abort.
   await asked.catch((error: unknown) =>
     assertEqual(error, reason, "rejection of a barrier that was aborted while it waited"),
   );
@@ -336,9 +341,12 @@ async function readsApplyNothing(fixture: LogFixture): Promise<void> {
     await fixture.barrier(node);
     await fixture.log(node).confirm(own);
   }
-  const applied = fixture.machine(node).entries.filter(({ slot }) => slot > before.slot).length;
+  // D4. An earlier proposal whose leader was replaced may still be applied.
+  const applied = fixture
+    .machine(node)
+    .entries.filter(({ slot, text }) => slot > before.slot && !fixture.hasProposed(text)).length;
   assert.ok(
-    applied < 49,
+    applied === 0,
     `barrier() and confirm() must apply nothing, but 50 calls of each applied ${applied} entries`,
   );
 }
@@ -351,7 +359,7 @@ async function currentLeadershipFirst(fixture: LogFixture): Promise<void> {
       Array.from({ length: 20 }, () => firstOf(fixture.log(node).leadership())),
     );
     await turn(); // so that the fixture has received the same events
-    // If the leadership has changed in the meantime, either value is correct.
+    // `ReplicatedLog.leadership` yields the current value, so after a change either one is correct.
     if (fixture.leadershipAt(node) !== before) continue;
     for (const first of firsts) {
       assertEqual(first, before, "first leadership that a new subscriber receives");

@@ -179,6 +179,19 @@ const VIOLATIONS: Readonly<Record<string, Violation>> = {
     logOf: (log) =>
       but(log, { barrier: async () => void (await log.propose(encodeUtf8("a barrier"))) }),
   },
+  "one barrier in ten applies an entry": {
+    test: "applies no entry for a barrier or a confirmation",
+    says: /50 calls of each applied 5 entries/,
+    logOf: (log) => {
+      let barriers = 0;
+      return but(log, {
+        barrier: async () => {
+          if (++barriers % 10 === 0) await log.propose(encodeUtf8("a barrier"));
+          await log.barrier();
+        },
+      });
+    },
+  },
   "a subscriber is not told the current leadership first": {
     test: "reports the current leadership first, to any number of subscribers",
     says: /first leadership .*, got \{ role: 'unknown' \}/,

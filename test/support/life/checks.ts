@@ -13,11 +13,10 @@ import { findHighest } from "./numbers.ts";
 
 export type Restored = Awaited<ReturnType<typeof restore>>;
 
-/** Records what each node without a problem reports about its archive. */
+/** Records what each node reports about its archive. */
 export function notePromises(life: Deployment): void {
   for (const pod of life.runningPods) {
-    const { ranges = [], problem } = life.cluster.node(pod).status().archive ?? {};
-    if (problem !== undefined) continue;
+    const { ranges = [] } = life.cluster.node(pod).status().archive ?? {};
     const { promisedTimes, promisedEvents } = life.volumeOf(pod);
     const inner = life.model.allEvents.flatMap(({ fromMs }) => [fromMs - 1, fromMs]);
     for (const range of ranges) {
@@ -28,6 +27,7 @@ export function notePromises(life: Deployment): void {
       }
     }
     const throughMs = ranges.at(-1)?.through.getTime() ?? 0;
+    // "An archive restores every point in its range": a time depends on the node's clock.
     if (throughMs > life.nowMs) continue;
     for (const event of life.model.events) {
       if (event.throughMs < throughMs) promisedEvents.add(event);
@@ -54,8 +54,8 @@ export function listTimes(life: Deployment, volume: Volume, afterMs: number): re
 /** Restores the archive of a pod to its end, to promised times and to a cursor. */
 export async function checkArchive(life: Deployment, pod: number): Promise<void> {
   const volume = life.volumeOf(pod);
-  const { ranges = [], problem } = life.cluster.node(pod).status().archive ?? {};
-  if (problem !== undefined || ranges.length === 0) return;
+  const { ranges = [] } = life.cluster.node(pod).status().archive ?? {};
+  if (ranges.length === 0) return;
   const disk = await copyArchive(volume.disk);
   checkEnd(life, await restore(disk), [volume]);
   const times = listTimes(life, volume, life.nowMs - KEEP_MS);
@@ -63,6 +63,7 @@ export async function checkArchive(life: Deployment, pod: number): Promise<void>
     ? []
     : [Math.min(...times), life.pick(times), life.pick(times.slice(-6))]) {
     const restoring = restore(disk, new Date(ms));
+    // archive.md, "Limits": a restore refuses a time that a wrong clock has made ambiguous.
     const restored = await (life.hasWrongTimes ? restoring.catch(allowRefusal) : restoring);
     if (restored !== undefined) checkTime(life, restored, ms, [volume]);
   }
@@ -88,6 +89,7 @@ export function checkTime(
   const allowed = events.filter(({ fromMs, isMisdated }) => fromMs <= ms || isMisdated);
   const included = findIncluded(allowed, restored.readTable);
   const missing = events.filter((each) => each.throughMs < ms && !included.includes(each));
+  // "An archive restores every point in its range": a time depends on the leader's clock.
   const isExcused = missing.every((each) => each.isMisdated);
   const report = [...restored.archived.lines, ...restored.warnings].join("\n");
   if (!isExcused) assert.deepEqual(missing, [], `a restore has all before ${ms}:\n${report}`);
@@ -167,7 +169,7 @@ export async function readProduction(life: Deployment): Promise<ReadTable> {
   return toTableReader((name) => Object(machines[name] ?? retired[name]).state);
 }
 
-/** A refusal reports no success, so it cannot violate the rule. */
+/** Accepts the refusal of a restore. Each caller cites the limit that allows it. */
 export function allowRefusal(error: unknown): undefined {
   const codes = ["TSO_INVALID_ARGUMENT", "TSO_WRONG_FORMAT"];
   if (error instanceof OracleError && codes.includes(error.code)) return undefined;
@@ -184,7 +186,8 @@ async function checkCursor(life: Deployment, disk: FaultyDisk, volume: Volume): 
     }
   }
   const { events, allEvents } = life.model;
-  // Rolled-back data keeps its cluster ID, so these bases can have commands that were given up.
+  // Rolled-back data keeps its cluster ID, so these bases can have commands that were given up
+  // (application-recovery.md, "Accept the loss").
   const givenUp = allEvents.filter((event) => event.kind === "put" && !events.includes(event));
   const changes = bases
     .flat()
@@ -197,7 +200,8 @@ async function checkCursor(life: Deployment, disk: FaultyDisk, volume: Volume): 
   const restored = await restore(disk, formatCursor(change.cursor));
   const isAfter = (event: Event) =>
     event === first || (first.kind === "put" && event.fromMs > first.throughMs);
-  // A restore cannot run a migration, so a machine stops at one in the base of the cursor.
+  // archive.md, "Limits": the time from a migration to the next base cannot be restored, so a machine
+  // stops at a migration in the base of the cursor.
   const migration = bases
     .filter((base) => base.some(({ cursor }) => isDeepStrictEqual(cursor, change.cursor)))
     .flatMap((base) => base.flatMap((each) => findEvent(events, each) ?? []))

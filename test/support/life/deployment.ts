@@ -37,7 +37,7 @@ const CORE = {
 type Cluster = TestCluster<Record<string, Machine>>;
 type Node = ReturnType<Cluster["node"]>;
 
-/** An archive's volume, and what healthy nodes have reported about it since it was last damaged. */
+/** An archive's volume, and what nodes have reported about it since it was last damaged. */
 export class Volume {
   disk = new FaultyDisk();
   readonly promisedTimes = new Set<number>();

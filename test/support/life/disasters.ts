@@ -64,6 +64,7 @@ export async function recoverFrom(
       simulated: { disk, nowMs: life.nowMs, whoListens: async () => ({ type: "nobody" }) },
     });
   } catch (error) {
+    // application-recovery.md, "The procedure": if an archive is fresher, it is restored instead.
     const isRefusal = error instanceof ExitError && error.exitCode === EXIT.usage;
     if (!isRefusal || given.length === 0) throw error;
     return resume(life, await restoreEnd(life, given, records));
@@ -109,6 +110,7 @@ export async function restorePoint(life: Deployment, pod: number): Promise<void>
       given.map(({ disk }) => disk),
       new Date(ms),
     );
+  // archive.md, "Limits": a restore refuses a time that a wrong clock has made ambiguous.
   if (life.hasWrongTimes && !(await restoreAll().catch(allowRefusal))) return;
   await emptyDisks(life);
   const restored = await restoreAll();
@@ -117,6 +119,8 @@ export async function restorePoint(life: Deployment, pod: number): Promise<void>
   await resume(life, { first: [1], startedMs: life.nowMs, kept, given, known: [] });
   await waitForArchives(life);
   const volume = life.volumeOf(pod);
+  // The file may be from the discarded history, and histories cannot be merged
+  // (application-recovery.md, "If a node refuses its archive").
   const withFile = await restore(await copyArchive(volume.disk), undefined, backup).catch(
     allowRefusal,
   );

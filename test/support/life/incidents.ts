@@ -9,7 +9,7 @@ import { type Deployment, KEEP_MS, PODS, Volume } from "./deployment.ts";
 import { findIncluded } from "./model.ts";
 import type { Release } from "./releases.ts";
 
-/** A node checks all files of its archive once a minute. */
+/** "An archive restores every point in its range" allows a minute to notice a damaged file. */
 const NOTICE_MS = 61_000;
 /** The time by which the start of a range can follow the snapshot of its base. */
 const BACKUP_MS = 500;
@@ -156,6 +156,7 @@ export async function copyLiveArchive(life: Deployment, pod: number): Promise<vo
   try {
     checkEnd(life, await restore(copy), [volume]);
   } catch (error) {
+    // archive.md, "Copy an archive to object storage": only a copy in that order is complete.
     if (isAsDocumented) throw error;
     allowRefusal(error);
     if (!life.hasWrongTimes) await checkShortCopy(life, copy);

@@ -50,7 +50,10 @@ export class Model {
     this.#eras.push({ fromMs, events: [...kept] });
   }
 
-  /** Records a period for which a mistake has left two histories, so that a time selects neither. */
+  /**
+   * Records a period for which a mistake has left two histories, so that a time selects neither. The
+   * operator must choose one (application-recovery.md, "If a node refuses its archive").
+   */
   dispute(fromMs: number, throughMs: number): void {
     this.#disputes.push({ fromMs, throughMs });
   }
@@ -80,7 +83,7 @@ export function findIncluded(events: readonly Event[], readTable: ReadTable): re
   const puts = included.filter(({ kind }) => kind === "put");
   const lastMs = Math.max(...puts.map(({ fromMs }) => fromMs));
   const skipped = events.filter((each) => each.throughMs < lastMs && !included.includes(each));
-  // A migration has no timestamp, so the point is the next command of its machine.
+  // archive.md, "Limits": a restore stops before a migration, until the next base backup.
   assert.deepEqual(
     skipped.filter(({ kind }) => kind !== "migration"),
     [],

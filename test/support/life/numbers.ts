@@ -24,7 +24,10 @@ export class Numbers {
     this.protect([next]);
   }
 
-  /** After a loss of data, allows the numbers that none of `sources` has to be issued again. */
+  /**
+   * After a loss of data, allows the numbers that none of `sources` has to be issued again. The limits
+   * of "A backup is consistent" and "Outdated data issues nothing" permit that.
+   */
   keepOnly(sources: readonly NextNumbers[]): void {
     this.floor = findHighest(sources);
     this.#issued.clear();

@@ -47,7 +47,7 @@ class Books {
   /** Reverts transfers from before other incidents, and takes over the balances. */
   async open(): Promise<void> {
     this.#balances = ACCOUNTS.map(() => OPENING_BALANCE);
-    // A restore can end between two batches of a revert.
+    // A restore can end between two batches, because a large revert is not atomic (app.md, "Revert").
     if (sum(await this.#readBalances()) !== TOTAL) await this.#correct();
     for (const cursor of this.#life.oldTransfers.slice(-2).reverse()) {
       await this.#node.revert("a", cursor).catch(toRefusal);
@@ -79,7 +79,12 @@ class Books {
         .revert("a", transfer.cursor, { signal })
         .then(
           (): Outcome => "reverted",
-          (error): Outcome => (isRefusal(error) ? "refused" : "unknown"),
+          (error): Outcome => {
+            if (isRefusal(error)) return "refused";
+            // "A revert never overwrites a later write": a large revert can stop halfway.
+            if (error instanceof OracleError || error === signal?.reason) return "unknown";
+            throw error;
+          },
         );
     await cluster.pass(500); // The revert then begins without waiting for the archive.
     const other = this.#life.pick(PODS);
@@ -94,7 +99,10 @@ class Books {
     stopWatching();
     if (fault === "crash") {
       this.#life.crash(other);
-      if (other === this.#pod) attempts[0] = Promise.resolve("unknown");
+      if (other === this.#pod) {
+        attempts[0]?.catch(() => undefined); // The caller has died with its node.
+        attempts[0] = Promise.resolve("unknown");
+      }
       await this.#life.heal();
     }
     if (fault === "transfer" || prng.chance(0.5)) await this.#transfer();

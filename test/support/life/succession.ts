@@ -13,7 +13,10 @@ import { type Event, findIncluded, toNextNumbers } from "./model.ts";
 import { isAhead, type NextNumbers } from "./numbers.ts";
 import { assignArchives, createDataDisk, listRecords, type Records, regrow } from "./operator.ts";
 
-/** The time in which the evidence of a running, connected member must reach the leader. */
+/**
+ * The time in which the evidence of a running, connected member must reach the leader. Numbers may
+ * repeat until then ("Outdated data issues nothing").
+ */
 const EVIDENCE_MS = 2_000;
 /** The codes with which a stopped cluster refuses a command and `getSeq`. */
 const STOPPED_CODES = ["TSO_NOT_ACTIVE", "TSO_OVERLOADED"];
@@ -156,7 +159,8 @@ async function acceptLoss(life: Deployment): Promise<void> {
 
 /**
  * Resumes a stopped cluster with another restore. If the outdated cluster has archived a history
- * too, a restore of all archives may follow either one, or leave the choice to the operator.
+ * too, a restore of all archives may follow either one, or leave the choice to the operator
+ * (application-recovery.md, "If a node refuses its archive").
  */
 async function restoreAgain(
   life: Deployment,

@@ -71,6 +71,7 @@ interface Block {
 interface HeldLease {
   readonly id: bigint;
   readonly holder: string;
+  readonly holderEpoch: bigint;
 }
 
 class Caller {
@@ -125,8 +126,8 @@ class Caller {
     kind: CallKind,
     ask: (limits: { readonly deadlineMs: number }) => Promise<T>,
   ): Promise<Told<T>> {
-    // Sequence calls rarely get a short deadline, because each abandoned one enlarges the checker's
-    // search.
+    // Every kind of call is abandoned, but sequence calls rarely, because each one enlarges the
+    // checker's search, which fails the run at its limit.
     const isHurried = this.#random.chance(kind.startsWith("getSeq") ? 0.02 : 0.3);
     const deadlineMs = isHurried ? this.#random.pick(DEADLINES_MS.short) : DEADLINES_MS.long;
     const invokedAt = process.hrtime.bigint();
@@ -260,7 +261,8 @@ class Caller {
       this.#client.acquireLease(`caller ${number}`, { holderEpoch, ttlMs, ...limits }),
     );
     if (told.value === undefined) return;
-    this.#lease = { id: told.value.id, holder: `caller ${number}, epoch ${holderEpoch}` };
+    const holder = `caller ${number}, epoch ${holderEpoch}`;
+    this.#lease = { id: told.value.id, holder, holderEpoch };
     this.#sawGrant("acquire", this.#lease, told.value, told);
   }
 
@@ -270,7 +272,12 @@ class Caller {
     );
     const { outcome, value, invokedAt, respondedAt } = told;
     if (value !== undefined) return this.#sawGrant("renew", lease, value, told);
-    // If the lease has ended, an earlier attempt of the same call may still have raised its bound.
+    // "A lease does not expire early" lets a client supersede it, and only this caller has its name.
+    if (outcome === "fenced" && lease.holderEpoch === this.#holderEpoch) {
+      this.#seen().unexpected.push(`lease ${lease.id} was fenced without a higher holder epoch`);
+    }
+    // "The safe frontier never decreases" limits the frontier only by the lease's current bound,
+    // which an earlier attempt of this call may have raised before the lease ended.
     if (outcome === "unknown" || outcome === "lease over") {
       this.#seen().uncertainRenewals.push({ id: lease.id, invokedAt, endedAt: respondedAt });
     }

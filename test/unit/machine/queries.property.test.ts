@@ -2,7 +2,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { toIndexSpec } from "../../../src/machine/tables/index-view.ts";
-import type { Key } from "../../../src/machine/tables/keys.ts";
+import { compareKeys, type Key } from "../../../src/machine/tables/keys.ts";
 import type { Page } from "../../../src/machine/tables/pages.ts";
 import type { RowsByTable } from "../../../src/machine/tables/rows.ts";
 import { Scope } from "../../../src/machine/tables/scope.ts";
@@ -92,17 +92,28 @@ const rangeOf = <T>(bound: fc.Arbitrary<T>) =>
     { from: bound, after: bound, before: bound, reverse: fc.boolean() },
     { requiredKeys: [] },
   );
+/** app.md, "Indexes": a row with such a field is not indexed. */
+const orMissing = <T>(field: fc.Arbitrary<T>) =>
+  fc.oneof({ weight: 8, arbitrary: field }, fc.constantFrom(null, undefined));
+/** Each bound has the type of its field, because app.md, "Tables", may refuse any other. */
 const typedCase = fc.tuple(keyType, fieldType, fieldType).chain(([key, a, b]) =>
   fc.record({
-    rows: fc.array(fc.tuple(key, fc.option(fc.record({ a, b }), { nil: undefined })), {
-      size: "medium",
-    }),
+    rows: fc.array(
+      fc.tuple(key, fc.option(fc.record({ a: orMissing(a), b: orMissing(b) }), { nil: undefined })),
+      {
+        size: "medium",
+      },
+    ),
     tableRange: rangeOf(key),
     indexRange: rangeOf(fc.oneof(fc.tuple(a), fc.tuple(a, b), fc.tuple(a, b, key))),
     prefix: fc.option(fc.tuple(a), { nil: undefined }),
     limit: fc.integer({ min: 1, max: 3 }),
   }),
 );
+
+function isIndexed(row: unknown): boolean {
+  return Object.values(Object(row)).every((field) => field !== null && field !== undefined);
+}
 
 function readAll(read: (token: string | null) => Page<Key, unknown>): [Key, unknown][] {
   const found: [Key, unknown][] = [];
@@ -126,6 +137,8 @@ property(
       table.entries(tableRange),
     );
     const index = table.index("by");
+    const indexed = table.entries().filter(([, row]) => isIndexed(row));
+    expect(index.entries().toSorted(([a], [b]) => compareKeys(a, b))).toEqual(indexed);
     const range = { ...indexRange, prefix };
     expect(readAll((token) => index.page({ ...range, limit, token }))).toEqual(
       index.entries(range),

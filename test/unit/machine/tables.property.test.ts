@@ -1,4 +1,5 @@
 /** Values and tables, compared with naive models. */
+import { deepStrictEqual } from "node:assert";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { decodeValue, encodeValue } from "../../../src/machine/encoding/values.ts";
@@ -10,6 +11,7 @@ import { decodeWrites, WriteSet } from "../../../src/machine/tables/writes.ts";
 import { property } from "../../support/property.ts";
 import { captureWarnings } from "../../support/warnings.ts";
 
+/** Leaves out only what app.md, "Values", rejects or changes. */
 const { value } = fc.letrec((tie) => ({
   value: fc.oneof(
     { maxDepth: 3 },
@@ -20,16 +22,20 @@ const { value } = fc.letrec((tie) => ({
     fc.date({ noInvalidDate: true }),
     fc.uint8Array(),
     fc.array(tie("value")),
-    fc.dictionary(fc.constantFrom("a", "", "7", "toJSON", "é"), tie("value"), {
-      noNullPrototype: true,
-    }),
+    fc.dictionary(
+      fc.constantFrom("a", "", "7", "toJSON", "constructor", "hasOwnProperty", "é"),
+      tie("value"),
+      {
+        noNullPrototype: true,
+      },
+    ),
   ),
 }));
 
 property(
   "a value survives encoding and decoding",
   fc.property(value, (each) => {
-    expect(decodeValue(encodeValue("a value", each))).toStrictEqual(each);
+    deepStrictEqual(decodeValue(encodeValue("a value", each)), each);
   }),
   { runs: 1_000 },
 );
@@ -57,9 +63,10 @@ test("numbers sort first and by value, then strings, then tuples", () => {
   expect(sorted.toReversed().sort(compareKeys)).toEqual(sorted);
 });
 
+/** No string looks like a number, because app.md, "Tables", refuses such a bound among numbers. */
 const part = fc.oneof(
-  fc.nat(3),
-  fc.bigInt(0n, 3n),
+  fc.constantFrom(-1, 0, 1, 1.5, 2, 3),
+  fc.bigInt(-1n, 3n),
   fc.string({ unit: fc.constantFrom("a", "\uffff"), maxLength: 3 }),
 );
 const tuple = fc.array(part, { maxLength: 2 });

@@ -102,6 +102,10 @@ test.each([
 });
 
 const text = fc.oneof(fc.string({ size: "medium" }), fc.string({ unit: "binary", size: "medium" }));
+/**
+ * app.md, "Values", rejects `__proto__`, as well as `NaN` and invalid dates. msgpackr misreads the
+ * other names, so the round trip in tables.property.test.ts covers them.
+ */
 const name = fc
   .oneof(fc.string(), text)
   .filter((each) => !["__proto__", "constructor", "toJSON", "hasOwnProperty"].includes(each));

@@ -138,7 +138,11 @@ property(
       );
     }
     for (const reading of readings) {
-      if (reading.released) continue;
+      if (reading.released) {
+        // `Frozen.release` ends a view, so what was read before must be a prefix of its claims.
+        expect([...reading.seen]).toEqual([...reading.expected].slice(0, reading.seen.size));
+        continue;
+      }
       read(reading, Number.POSITIVE_INFINITY);
       expect([...reading.seen]).toEqual([...reading.expected]);
     }

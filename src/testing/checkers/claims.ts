@@ -77,6 +77,7 @@ export function checkClaims<B extends ClaimedBlock>({
       found.push({ type: "shared", earlier: earlier.block, later: later.block });
     }
   }
+  // "A claim always returns the same block" lets a retry be rejected once the claim has expired.
   for (const refusal of refusals) {
     const block = known.get(idOf(refusal.key, refusal.claim));
     if (block !== undefined && block.respondedAt < refusal.invokedAt && refusal.ageMs < keptMs) {

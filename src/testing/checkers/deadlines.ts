@@ -1,4 +1,7 @@
-/** Checks from a history that every call met its deadline, without relying on the client. */
+/**
+ * Checks from a history that every call met its deadline, without relying on the client. "Calls
+ * respect their deadline" allows 250 ms, and the time in which the process is blocked or paused.
+ */
 import type { Answered } from "./oracle.ts";
 
 /** A call with a deadline. `respondedAt` is when it returned, with a result or with an error. */

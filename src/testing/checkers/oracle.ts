@@ -251,10 +251,12 @@ function checkOneLease(
 ): readonly LeaseViolation[] {
   const found: LeaseViolation[] = [];
   const releases = history.releases.filter((release) => release.id === id);
+  // "A lease does not expire early" allows a release, which can take effect once it is requested.
   const ended = (by: Answered): boolean =>
     releases.some(({ invokedAt }) => invokedAt < by.respondedAt);
   const [first] = grants;
   for (const grant of grants) {
+    // "Exclusive holders never overlap": callers that share a holder epoch receive the same lease.
     if (first !== undefined && grant.holder !== first.holder) {
       found.push({ type: "id-twice", earlier: first, later: grant });
     }
@@ -308,7 +310,8 @@ function findLimitingGrant(
   const [id] = answered.map((grant) => grant.id);
   for (const renewal of history.uncertainRenewals) {
     if (renewal.id !== id || renewal.invokedAt >= read.respondedAt) continue;
-    // The renewal may have raised the bound. That is known only from a grant requested after it.
+    // "The safe frontier never decreases" limits the frontier by the lease's current bound. The
+    // renewal may have raised it, and only a grant requested after the renewal shows the new one.
     const { endedAt } = renewal;
     if (endedAt === undefined || !asked.some(({ invokedAt }) => invokedAt > endedAt)) {
       return undefined;

@@ -3,7 +3,7 @@
  * overlap, and every missing value below the highest known one must have been allocated by an
  * unanswered request. There must therefore be an exact assignment of the missing values to such
  * requests that agrees with real time, and in which each request allocated all of its blocks or
- * none.
+ * none. The limit of "Sequences have no gaps and no duplicates" allows only these gaps.
  */
 
 import { compare } from "../../lib/base/compare.ts";

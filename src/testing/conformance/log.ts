@@ -149,7 +149,9 @@ async function keepsBytes(fixture: LogFixture): Promise<void> {
   );
 }
 
-/** Proposes at the current leader until that succeeds, and returns what its machine has recorded. */
+/**
+ * Proposes at the current leader until that succeeds, and returns what its machine has recorded.
+ */
 async function applyDirectly(
   fixture: LogFixture,
   propose: (log: ReplicatedLog) => Promise<ProposalOutcome>,

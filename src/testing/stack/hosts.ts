@@ -85,7 +85,8 @@ export class Hosts {
       throw new TypeError("each process has a StackMachine, and each node a clock");
     }
     const isOld = this.#releases.isOld(process);
-    // A removed node receives entries until it learns of its removal, and may stop at one of them.
+    // `membersWithoutFormat` protects only members. A removed node receives entries until it learns
+    // of its removal (M4), and may stop at one of them.
     machine.canRead = (format) =>
       this.#releases.formatsOf(process).includes(format) ||
       !process.turn.replica.state.configuration.members.some(({ id }) => id === process.node);

@@ -22,7 +22,10 @@ const KEPT_MS = 2 * 3_600_000;
 interface SessionClientParts {
   readonly prng: Prng;
   readonly time: StackTime;
-  /** Whether the limit is so small that a session may be closed at any time. */
+  /**
+   * Whether the limit is so small that a session may be closed at any time, as "Aborted calls do
+   * not block other clients" allows.
+   */
   readonly areEvicted: boolean;
   /** Appends an event to the trace of the run. */
   readonly note: (...what: readonly unknown[]) => void;
@@ -101,6 +104,7 @@ export class SessionClients {
     const { answer, fate, ...times } = await call((serving) =>
       serving.claims.take([{ type: "session", blocks, id, serial, done }]),
     );
+    // "Sequences have no gaps and no duplicates": an unknown outcome may explain a gap.
     if (answer?.ok === true || mayHaveTakenEffect(answer, fate)) {
       for (const { key, count } of blocks) {
         this.history.asked({ key, claim: `${id}/${serial}`, count, invokedAt: times.invokedAt });
@@ -122,7 +126,8 @@ export class SessionClients {
       });
     } else {
       this.counts.refused += 1;
-      // A late duplicate may be rejected once the response is no longer wanted.
+      // "A call allocates at most one block" covers the retries of a call. A late duplicate may be
+      // rejected once its response is no longer wanted.
       const ageMs = time.nowMs - request.createdAtMs;
       if (request.isWanted) {
         for (const { key } of request.blocks) this.history.refused({ key, claim, ageMs, ...times });

@@ -309,6 +309,8 @@ property(
           const following = consumer.follow(node, abort.signal, () => cluster.pass(15));
           // The timers of a killed node never fire, so an iteration on it may never end.
           await Promise.race([following, node.done.catch(() => undefined)]).catch((error) => {
+            // "A scan and the feed miss no change": a feed fails if it cannot continue without a
+            // gap.
             const mayBeLost = !keepsFeed || /migration/.test(error.message);
             if (error.code === "TSO_CURSOR_LOST" && mayBeLost) consumer.cursor = undefined;
             else builds.tolerate(error, ...UNAVAILABLE);

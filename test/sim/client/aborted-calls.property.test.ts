@@ -68,6 +68,8 @@ property(
               numbers.push(start);
               unknown -= 1;
             },
+            // "Aborted calls do not block other clients": frequent aborts make a claim expire
+            // sooner.
             (error) => expect(error.code).toBe("TSO_CLAIM_FORGOTTEN"),
           );
         }

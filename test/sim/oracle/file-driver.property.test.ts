@@ -44,7 +44,8 @@ property(
           const commands = steps.map((step) => buildCommand(step, expected.state));
           isWorking = await expected.commit(node, commands);
         }
-        // A failed close loses nothing, which the next start checks.
+        // "A node stops after a failed write". Its close loses nothing, which the next start
+        // checks.
         if (isClosed) await node.driver.close().catch(() => undefined);
       });
     }

@@ -42,7 +42,7 @@ export async function runProcess(
   const causes: string[] = [];
   disk.before = ({ name, path }) => {
     if (type === "none" || (target !== "any" && target !== name)) return;
-    // A snapshot with an unreadable description counts as damaged, and may be replaced.
+    // S3, S5. A snapshot with an unreadable description counts as damaged, and may be replaced.
     if (name === "read" && path.endsWith(".meta")) return;
     if (seen++ !== after) return;
     causes.push(`${type}: ${path}`);

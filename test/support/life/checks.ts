@@ -200,8 +200,8 @@ async function checkCursor(life: Deployment, disk: FaultyDisk, volume: Volume): 
   const restored = await restore(disk, formatCursor(change.cursor));
   const isAfter = (event: Event) =>
     event === first || (first.kind === "put" && event.fromMs > first.throughMs);
-  // archive.md, "Limits": the time from a migration to the next base cannot be restored, so a machine
-  // stops at a migration in the base of the cursor.
+  // archive.md, "Limits": the time from a migration to the next base cannot be restored, so a
+  // machine stops at a migration in the base of the cursor.
   const migration = bases
     .filter((base) => base.some(({ cursor }) => isDeepStrictEqual(cursor, change.cursor)))
     .flatMap((base) => base.flatMap((each) => findEvent(events, each) ?? []))

@@ -15,8 +15,8 @@ export async function startDrill(life: Deployment, pod: number): Promise<void> {
   const data = await createDataDisk(life, await restore(await copyArchive(volume.disk)), "none");
   if (prng.chance(0.7)) await life.call();
   const drill = await life.startOutsider(data, volume);
-  // Without the mark, the drill itself stops if the archive has later numbers ("Outdated data issues
-  // nothing").
+  // Without the mark, the drill itself stops if the archive has later numbers ("Outdated data
+  // issues nothing").
   await isRefused(life.useOutsider(drill));
   if (!isDownFirst) await waitForArchives(life);
   cluster.kill(pod);

@@ -51,8 +51,8 @@ export class Model {
   }
 
   /**
-   * Records a period for which a mistake has left two histories, so that a time selects neither. The
-   * operator must choose one (application-recovery.md, "If a node refuses its archive").
+   * Records a period for which a mistake has left two histories, so that a time selects neither.
+   * The operator must choose one (application-recovery.md, "If a node refuses its archive").
    */
   dispute(fromMs: number, throughMs: number): void {
     this.#disputes.push({ fromMs, throughMs });

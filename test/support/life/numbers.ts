@@ -25,8 +25,8 @@ export class Numbers {
   }
 
   /**
-   * After a loss of data, allows the numbers that none of `sources` has to be issued again. The limits
-   * of "A backup is consistent" and "Outdated data issues nothing" permit that.
+   * After a loss of data, allows the numbers that none of `sources` has to be issued again. The
+   * limits of "A backup is consistent" and "Outdated data issues nothing" permit that.
    */
   keepOnly(sources: readonly NextNumbers[]): void {
     this.floor = findHighest(sources);

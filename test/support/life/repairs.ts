@@ -47,7 +47,8 @@ class Books {
   /** Reverts transfers from before other incidents, and takes over the balances. */
   async open(): Promise<void> {
     this.#balances = ACCOUNTS.map(() => OPENING_BALANCE);
-    // A restore can end between two batches, because a large revert is not atomic (app.md, "Revert").
+    // A restore can end between two batches, because a large revert is not atomic (app.md,
+    // "Revert").
     if (sum(await this.#readBalances()) !== TOTAL) await this.#correct();
     for (const cursor of this.#life.oldTransfers.slice(-2).reverse()) {
       await this.#node.revert("a", cursor).catch(toRefusal);

@@ -53,6 +53,7 @@ property(
   { quickRuns: 100, coreRuns: 25 },
 );
 
+// `StateMachine.skippedEntryWarning` documents the refusal, and `membersWithoutFormat` the stop.
 property(
   "a malformed entry changes nothing, and every node refuses it identically or stops",
   fc.property(anyEntries, fc.uint8Array({ maxLength: 60 }), (entries, bytes) => {

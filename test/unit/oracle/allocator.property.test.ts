@@ -170,6 +170,7 @@ property(
     let highest = 0;
     let lastSafePoint = 0;
     for (const call of calls) {
+      // "The safe frontier never decreases" only bounds later timestamps by `getCurrentMaxSafe`.
       if (call.type === "clear") lastSafePoint = 0;
       if (call.type === "grant" && call.outcome.type === "granted") {
         expect(call.outcome.grant.physicalMs).toBeGreaterThan(highest);

@@ -116,13 +116,16 @@ property(
         const kept = both.lease(id) ?? expect.fail(`lease ${id} is lost`);
         expect(kept.bound).toBeGreaterThanOrEqual(bound);
         if (supersededBy !== undefined) expect(kept.supersededBy).toBe(supersededBy);
-        // Importing an older copy of a lease does not restore the time that has since elapsed.
+        // "A lease does not expire early" counts from the latest renewal, which an older copy
+        // lacks.
         if (state === imported && bound <= (current.lease(id)?.bound ?? -1)) continue;
         expect(kept.expiresAtMs - both.clock).toBeGreaterThanOrEqual(expiresAtMs - state.clock);
       }
       for (const { key, name, first, atMs } of state.claims.claims()) {
         const kept = both.claims.claim(key, name) ?? expect.fail(`${name} is lost`);
         expect(kept.first).toBe(first);
+        // "A claim always returns the same block" holds for one retention, which a copy does not
+        // renew.
         if (state === imported && current.claims.claim(key, name) !== undefined) continue;
         expect(both.clock - kept.atMs).toBeLessThanOrEqual(state.clock - atMs);
       }

@@ -144,6 +144,7 @@ property(
   }),
 );
 
+// The checksums of a snapshot's file detect such damage before the machine reads it (S3, S5).
 property(
   "a snapshot with a flipped bit is refused, or restores a well-formed state",
   fc.property(anyLife, fc.infiniteStream(fc.nat()), (steps, places) => {

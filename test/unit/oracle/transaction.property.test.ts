@@ -34,7 +34,7 @@ property(
 property(
   "bytes that are not a command are refused as malformed and change nothing",
   fc.property(anyLife, fc.uint8Array({ maxLength: 40 }), (steps, noise) => {
-    fc.pre(!isLater(noise));
+    fc.pre(!isLater(noise)); // `StateMachine.apply` must throw on a later release's command.
     const life = new OracleLife().live(steps);
     const before = snapshotOf(life.machine);
     expect(new OracleMachine().apply(noise, at(epoch(1n)))).toEqual(

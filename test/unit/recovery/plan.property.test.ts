@@ -81,7 +81,8 @@ function checkResult(tables: OracleTables, drawn: Case): void {
   const known = [stored, ...archives].map(({ highWater }) => highWater);
   const reserved = Math.max(...known, aboveMs, NOW_MS + longestTtlMs + windowAheadMs);
   expect(tables.highWater).toBeGreaterThanOrEqual(reserved);
-  // In a recovery, the take-over and the lease each raise the high water by 1 ms.
+  // "The safe frontier never decreases" lets a recovery lose leases, so the added one can be above
+  // them. In a recovery, the take-over and the lease each raise the high water by 1 ms.
   const holdsFrontier = [...tables.leases()].some(
     ({ bound, expiresAtMs }) =>
       bound <= Math.max(stored.highWater + 2, CLOCK_MS + longestTtlMs) &&

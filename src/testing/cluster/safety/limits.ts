@@ -7,7 +7,7 @@ import type { ReplicaView } from "../../../paxos/core/replica.ts";
 import { Violation } from "../observed.ts";
 
 /**
- * An allowance for start and config entries, which have no limit. There is one for each leadership
+ * An allowance for start and config entries, which F1 exempts. There is one for each leadership
  * that ended before deciding anything, and a simulation has fewer than this.
  */
 const UNLIMITED_ENTRIES = 64;
@@ -37,8 +37,9 @@ export function assertSizes({ node, role, sizes }: ReplicaView, options: CoreOpt
     sizes.inflightBytes,
     options.maxInflightBytes +
       Math.max(options.maxAcceptBytes, oneEntry, options.maxSyncBytes + window),
-  ); // the last one sent may be a Sync
-  // A new leader has adopted the entries that came with a promise.
+  ); // A1. The last one sent may be a sync, which cannot be split.
+  // F3 refuses only once the limit is exceeded, so one more message fits. A new leader has also
+  // adopted the entries that came with a promise (P3).
   const promised = role === "leader" ? options.promiseInlineBytes : 0;
   const unpersisted =
     options.maxUnpersistedBytes +

@@ -6,7 +6,7 @@ import type { PaxosMessage } from "../../../paxos/core/model/messages.ts";
 import type { CoreOptions } from "../../../paxos/core/model/options.ts";
 import { Violation } from "../observed.ts";
 
-/** A catch-up may send this multiple of the missing bytes. */
+/** A catch-up may send this multiple of the missing bytes, because A6 allows needless resends. */
 const SENT_PER_MISSING = 1.2;
 
 /** A message with its times, in microseconds of virtual time. */
@@ -91,9 +91,9 @@ export class CatchUpTraffic {
   }
 
   /**
-   * C5. A node cannot distinguish a source that exceeds the timeout from one that has failed, so it
-   * must request the entries again. It must also adapt: the same source is late again only if it
-   * takes twice as long.
+   * C5. A fetch that exceeds the timeout has failed, and its entries are requested again. The
+   * timeout doubles with each failure, so the same source is late again only if it takes twice as
+   * long.
    */
   #isLateReply({ from, message, arrivesAt }: Transmission): boolean {
     if (message.type !== "fetch-reply" || message.entries.length === 0) return false;

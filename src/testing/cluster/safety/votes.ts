@@ -32,7 +32,7 @@ export function assertCountedIsClaimed(
 ): void {
   if (role.type !== "leader") return;
   for (const { id, state, match } of role.peers.values()) {
-    if (state !== "streaming") continue;
+    if (state !== "streaming") continue; // C4. Only a member that is in step completes a quorum.
     const claimed = claims.get(id);
     // The acknowledgement may have arrived after a claim with a later cut and a shorter log.
     const cuts = votes.find((each) => each.node === id)?.cuts;

@@ -82,6 +82,8 @@ property(
         for (let left = prng.below(12); left > 0; left--) await turn();
       };
       const unexpected: unknown[] = [];
+      // An injected error of the table reaches the caller. A rejected row stays pending
+      // (numbering.md), and a series that the oracle has lost is refused (errors.md).
       const allowFault = (error: unknown, id?: unknown): void => {
         const { code, cause = error } = error as OracleError;
         const { isRejected, tenant } = orders[Number(id)] ?? {};

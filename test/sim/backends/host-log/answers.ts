@@ -528,7 +528,10 @@ class Run {
     start.arrivedThrough = Math.max(start.arrivedThrough, record.serial);
   }
 
-  /** Checks that the former leader's lease has ended, apart from the documented exceptions. */
+  /**
+   * Checks that the former leader's lease has ended. "An embedded consumer runs on one node at a
+   * time" exempts `lead()`, a start with the leader's ID, and a leader that has closed.
+   */
   #onNewLeader(leader: Start, bid: Extract<LogRecord["body"], { type: "bid" }>): void {
     const former = this.#leader;
     const { epoch } = this.#witness.replica;

@@ -136,7 +136,8 @@ class Run {
       const process = new FaultyProcess(this.#hosts);
       const host = await this.#hosts.start({ ...OPTIONS, init, backend: process }, process);
       host.done.catch((error: unknown) => {
-        // "A host's log applies each entry once": nodes stop when they notice that it is not durable.
+        // "A host's log applies each entry once": nodes stop when they notice that it is not
+        // durable.
         const isNoticed = this.#witnesses.has(process) && String(error).includes("TSO_STORAGE");
         if (!isNoticed) this.failures.push(error);
       });
@@ -218,7 +219,7 @@ class Run {
     }
     this.#killAll();
     await hosts.pass(100);
-    // A trim that was in flight at the loss deletes by the old positions. No recovery can undo that.
+    // own-log-recovery.md, "Recover": a trim that was in flight at the loss may delete new entries.
     const remaining = hosts.log.entries.map(({ bytes }) => String(bytes));
     const survivors = hosts.log.entries.filter(({ position }) => position < firstNew);
     return {
@@ -344,7 +345,7 @@ class Run {
   /**
    * A supervisor restarts a node, which must refuse the log. But a trim in flight can delete all
    * that was kept, so that the lost entries look trimmed too. The node may then start, if it has
-   * every record.
+   * every record: "A host's log applies each entry once" lets it restore a snapshot after a trim.
    */
   async #restartNode(looksTrimmed: boolean, records: readonly string[]): Promise<void> {
     const host = await this.#hosts.start(OPTIONS).catch((error) => {

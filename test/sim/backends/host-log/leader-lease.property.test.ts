@@ -9,7 +9,9 @@ import { Hosts } from "../../../support/host-log/hosts.ts";
 import { property } from "../../../support/property.ts";
 
 const POLL_MS = 100;
-/** The time for which a callback may continue after a pause of its process. */
+/**
+ * "An embedded consumer runs on one node at a time" gives a paused callback this much more time.
+ */
 const GRACE_MS = 1_000;
 const QUICK_RUNS = 24;
 

@@ -11,6 +11,7 @@ describe.each(ERASED)("after another writer has changed the %s", (damage) => {
     "a recovery keeps every invoice, or reports the loss if a trim has deleted the proof",
     damage,
     ({ lost, isUnanchored, report }) => {
+      // own-log-recovery.md, "After an edited or deleted entry": the replay ends near that entry.
       if (damage === "own entry" && isUnanchored) {
         if (lost.length > 0) expect(report).toContain("could not be kept");
         return;

@@ -203,7 +203,10 @@ class Site {
     };
   }
 
-  /** An order has one number. A number has one order, unless two histories have both issued it. */
+  /**
+   * An order has one number. A number has one order, unless two histories have both issued it,
+   * which "A host's log applies each entry once" allows on a log that is not durable.
+   */
   #contradicts({ id, order }: Omit<Answer, "kind">): boolean {
     return this.#answers.some((answer) =>
       answer.order === order

@@ -88,7 +88,8 @@ export class Witness {
   /** Checks that a snapshot restores the live state of its position, and returns that position. */
   async checkSnapshot(bytes: Uint8Array): Promise<number> {
     const { progress, chunks } = decodeSnapshot(bytes);
-    // A node that has adopted a log has no slot until it applies a command.
+    // A node that has adopted a log with `init.position` (shared-log.md) has no slot until it
+    // applies a command.
     const live = this.#states.get(progress.position)?.progress;
     const isAdopted = progress.slot === 0 && (live?.slot ?? 0) <= this.adoptedAt;
     expect(progress).toEqual(isAdopted ? { ...live, slot: 0 } : live);

@@ -88,6 +88,7 @@ export class Caller {
       await this.node.barrier({ signal });
     } catch (error) {
       if (!(error instanceof OracleError) && error !== signal?.reason) throw error;
+      // "Reads after a barrier are linearizable": a barrier fails without a quorum.
       history.reached.add("barrier failed");
       return false;
     }
@@ -122,7 +123,10 @@ export class Caller {
     assert(hasQuorum, "a confirmation rests on replies that were sent after the call");
   }
 
-  /** A peer that replied before the call may have elected another leader since. */
+  /**
+   * R6. A peer that replied before the call may have elected another leader since. A requested
+   * change of members may have taken effect (M4), so the smallest such configuration counts.
+   */
   #hasQuorumSince(calledAt: number): boolean {
     const peers = [...this.probe.echoedAt.values()].filter((sentAt) => sentAt > calledAt);
     return 2 * (peers.length + 1) > this.#around.history.fewestVoters;
@@ -139,6 +143,7 @@ export class Caller {
       if (index === undefined) return;
       history.reached.add("hold");
       for (const { command } of history.applied.slice(count, index)) {
+        // D4. A proposal with an unknown outcome may be decided at any later time.
         const outcome = history.proposals.get(command)?.outcome;
         assert(outcome?.type === "unknown", "only an abandoned proposal is applied during a hold");
       }

@@ -202,7 +202,7 @@ export class Probe implements StateMachine {
     }
   }
 
-  /** Whether `error` reports an injected failure that permits the node to stop. */
+  /** I5. Whether `error` reports an injected failure that permits the node to stop. */
   explains(error: unknown): boolean {
     if (this.stop === "forbidden" || error instanceof InvariantViolation) return false;
     return /\w+ failed: (ENOSPC|EIO): \/data/.test(String(error));

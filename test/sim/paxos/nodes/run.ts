@@ -69,7 +69,8 @@ class Run implements Surroundings {
     const fault = { type: "operation", operation: "write", after: 0, effect } as const;
     await this.#inject({ fault, target: "leader", lastsMs: 0 });
     await this.#serve(20);
-    // A node that could not read its snapshot may need a restart, so the power cut comes first.
+    // S3. A node without a readable snapshot applies nothing until it receives one or restarts, so
+    // the power cut comes first.
     for (const place of this.#places) {
       place.operations = [];
       this.#crash(place, 0);
@@ -137,7 +138,7 @@ class Run implements Surroundings {
   /** Waits until each remaining founder has passed a barrier, and so has every applied command. */
   async #converge(): Promise<void> {
     for (const place of this.#places.slice(0, this.#case.nodes)) {
-      if (this.#mayHaveLeft(place.id)) continue;
+      if (this.#mayHaveLeft(place.id)) continue; // M4. Only members receive entries.
       await this.#until(`node ${place.id} passes a barrier`, () => place.caller?.read() ?? false);
     }
     this.#checkNodes();

@@ -45,7 +45,7 @@ export class Checker {
   readonly history: ClusterHistory;
   readonly #safety: SafetyChecker;
   readonly #identities = new Map<NodeId, IdentityRules>();
-  /** The running processes, except for those on a wrong disk. */
+  /** The running processes, except for those on a wrong disk, which only I1 to I4 govern. */
   readonly #processes = new Map<NodeId, CheckedProcess>();
   readonly #disks: ObservedDisk[] = [];
 

@@ -272,7 +272,8 @@ class Caller {
     );
     const { outcome, value, invokedAt, respondedAt } = told;
     if (value !== undefined) return this.#sawGrant("renew", lease, value, told);
-    // "A lease does not expire early" lets a client supersede it, and only this caller has its name.
+    // "A lease does not expire early" lets a client supersede it, and only this caller has its
+    // name.
     if (outcome === "fenced" && lease.holderEpoch === this.#holderEpoch) {
       this.#seen().unexpected.push(`lease ${lease.id} was fenced without a higher holder epoch`);
     }

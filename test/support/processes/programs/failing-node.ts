@@ -92,7 +92,9 @@ export class ArmedNode {
     return this.running.isOver || this.#fatalError !== undefined;
   }
 
-  /** @throws Error unless the injected failure has ended the process, and not a bug that it revealed */
+  /**
+   * @throws Error unless the injected failure has ended the process, and not a bug that it revealed
+   */
   checkEnd({ code, signal, stderr }: Ended): void {
     const isKilled = signal === "SIGKILL" && this.failure.action === "kill";
     // A process that fails during its start only prints the error.

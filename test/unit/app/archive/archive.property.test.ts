@@ -151,6 +151,8 @@ property(
       await archive(1, stop.signal);
       disk = disk.powerCut();
 
+      // errors.md: the archiver's disk loses power (TSO_STORAGE), and its node is killed
+      // (TSO_CLOSED).
       expect(failures.filter((code) => code !== "TSO_STORAGE" && code !== "TSO_CLOSED")).toEqual(
         [],
       );

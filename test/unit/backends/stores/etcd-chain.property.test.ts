@@ -310,7 +310,8 @@ for (const [name, rollBack] of Object.entries(ROLLBACKS)) {
     fc.asyncProperty(anySeed, async (seed) => {
       const faultRates = { ...FAULT_RATES, stale: 0.2 };
       const run = await simulate({ seed, version: [3, 4, 23], faultRates }, (etcd) => {
-        // A rollback is noticed only by servers that have seen a later state, which takes a while.
+        // storage.md, "PostgreSQL and etcd": a server blocks if the head lacks a commit that it has
+        // seen. "Assumptions" leaves other rollbacks to the operator, so this one comes late.
         const copyAtMs = 1_000 + createPrng(seed).below(5_000);
         setTimeout(() => {
           const restore = etcd.copy();

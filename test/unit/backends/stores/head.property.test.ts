@@ -61,6 +61,7 @@ property(
     const sent = successor(before, { reign: before.reign, commit: before.commit + 1 });
     const found = historyOf(isStored ? sent : before, [[true, 1], ...after]).at(-1) as Head;
     const determine = () => determineOutcome({ before, sent }, found, true);
+    // `FencedStore.commit` may reject if the outcome is not certain.
     if (found.reign - before.reign > ENDED_MAX) expect(determine).toThrow(/unknown/);
     else expect(determine()).toBe(isStored ? "committed" : "fenced");
   }),

@@ -281,6 +281,7 @@ class Server {
     const transaction = this.#machine.begin({ epoch: leader.epoch });
     for (const command of commands) transaction.apply(command);
     const outcome = await this.#call(faults, () => leader.commit(transaction.changes));
+    // `FencedStore.commit` rejects if it is not certain that a write failed.
     if (outcome === undefined) {
       this.#unknown = transaction;
       this.#stateAtUnknown = printState(await this.#database.read());

@@ -112,7 +112,7 @@ class World {
   /** The shared counter as far as callers know. */
   acknowledged = 0n;
   fence = 0n;
-  /** The number of opens. An open is all that the contract offers against a late commit. */
+  /** The number of opens. `FencedStore` lets no earlier commit take effect after `open`. */
   opens = 0;
   lastEpoch = 0n;
   calls = 0;

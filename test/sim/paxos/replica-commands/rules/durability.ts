@@ -47,6 +47,7 @@ export class DurabilityRules implements Rules {
       applied !== undefined && hasEntry(log, applied),
       "an applied entry is on the node's own disk (W7)",
     );
+    // S2, S3. A snapshot replaces the log through its slot, so those entries are never applied.
     const { storedThrough } = state;
     must(
       storedThrough <= state.log.compactedThrough ||

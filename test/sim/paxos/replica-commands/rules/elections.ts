@@ -100,7 +100,7 @@ export class ElectionRules implements Rules {
     while (sameBallot(adopted.origin, leader.ballot)) adopted = adopted.parent;
     cluster.historyOf(leader.ballot).adopted = adopted;
     const isSelected = adopted.slot === last && sameBallot(adopted.origin, lastOrigin);
-    // Facts may have replaced or extended the source's entries since its promise.
+    // P6. Facts may have replaced or extended the source's entries since its promise.
     const isOvertaken = adopted.slot >= last && hasEntry(cluster.chosen.tip, adopted);
     must(isSelected || isOvertaken, "a leader adopts the selected log, and nothing else (P6)");
     must(

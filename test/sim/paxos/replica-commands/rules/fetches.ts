@@ -44,6 +44,8 @@ export class FetchRules implements Rules {
   #checkTail({ ballot, tail }: PromiseMessage): void {
     if (tail === undefined) return;
     const base = ancestorAt(this.#watched.history.log, tail.after);
+    // P3, P6. A promiser sends what follows the candidate's facts. Its tail is used only if its log
+    // is selected.
     const isShared = ({ decidedThrough, last, lastOrigin }: PrepareMessage) =>
       base.slot <= decidedThrough || (base.slot === last && sameBallot(base.origin, lastOrigin));
     must(

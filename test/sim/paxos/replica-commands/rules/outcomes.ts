@@ -66,6 +66,7 @@ export class OutcomeRules implements Rules {
     }
   }
 
+  /** An `unknown` outcome claims nothing, under the limit of "Proposal outcomes are final". */
   #checkSettled({ id, outcome }: Settled): void {
     this.#end(id);
     if (outcome.type === "applied") {

@@ -1,6 +1,6 @@
 /**
  * `scripts/checks/check-readme.ts` runs the demo and own-log, `test/smoke/three-nodes.test.ts` runs
- * paxos-piggyback, and paxos-standalone and break-your-failover have their own files.
+ * paxos-piggyback, and paxos-standalone and the two failover properties have their own files.
  */
 import { epoch, memoryDriver } from "tsoracle";
 import { OracleClient } from "tsoracle/client";

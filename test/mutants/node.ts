@@ -811,6 +811,11 @@ export const NODE_MUTANTS: readonly Mutant[] = [
         find: "if (hasNone || (m.entries.length === 0",
         replace: "if ((m.entries.length === 0",
       },
+      {
+        file: `${PAXOS}core/catchup.ts`,
+        find: "  if (hasNone) noteFailedTransfer(replica, from);\n",
+        replace: "",
+      },
     ],
     tests: ["test/unit/paxos/snapshots/leader-without-snapshot.test.ts"],
   },

@@ -53,3 +53,14 @@ test.each(["throw", "error"])(
     expect(report).toMatchObject({ violations: [], calls: { refused: 1 } });
   },
 );
+
+test("a client whose first session met a failed write has one at the next failure", async () => {
+  const steps = [
+    "pass 500; leader journal/before-write=error@1; ask block; pass 50; restart; pass 2000",
+    // The clients take turns, so the second block is requested by the same one as the first.
+    "ask range; pass 100; leader journal/after-write=kill@1; ask block; pass 30000",
+  ];
+  const report = await simulateFailover(steps.join("; "), { keeps: "file" });
+  expect(report.happened.size).toBe(2);
+  expect(report).toMatchObject({ violations: [], calls: { unknown: 1 } });
+});

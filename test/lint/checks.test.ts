@@ -18,7 +18,8 @@ test("every property is defined with `property`, whose tag `npm run properties` 
   const runners = sourceFiles(TESTS).filter((file) =>
     /fc\.(assert|check)\(/.test(readSource(TESTS, file)),
   );
-  expect(runners).toEqual(["support/property.ts"]);
+  // The second file tests the time limits of `property`, on properties that must fail.
+  expect(runners).toEqual(["support/property.ts", "unit/tools/property-limits.test.ts"]);
 });
 
 test("only test files import `property`, because that import selects a file", () => {

@@ -20,7 +20,9 @@ export interface LeaseClockReading {
 export interface LeaseClockRules {
   /**
    * How far the stored clock may fall behind under a working leader, in milliseconds. A lease may
-   * last this much longer for each leader change.
+   * last this much longer for each leader change. The guarantee "A lease does not expire early"
+   * allows 2500 plus the time without a leader. The readings do not show that time, so the default
+   * leaves another 2500 for it. Pass the exact sum if you know it.
    * @defaultValue 5000
    */
   readonly slackMs?: number | undefined;

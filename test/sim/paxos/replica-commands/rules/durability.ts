@@ -67,9 +67,18 @@ export class DurabilityRules implements Rules {
     const first = Math.max(1, state.log.compactedThrough);
     for (let entry = history.log; entry.slot >= first; entry = entry.parent) {
       must(
-        sameBallot(state.log.originAt(entry.slot), entry.origin) &&
-          (state.log.chainAt(entry.slot) ?? entry.chain) === entry.chain,
+        sameBallot(state.log.originAt(entry.slot), entry.origin),
         "a process knows the origin of every slot of its log (INV-3)",
+      );
+      // A1, C1. Facts may leave the memory with their chains, because a member can fetch them.
+      // `safety/writes.ts` compares the chains that are written to the disk.
+      const mayBeEvicted =
+        entry.slot > state.log.compactedThrough &&
+        entry.slot < state.log.cachedFrom &&
+        entry.slot <= state.decidedThrough;
+      must(
+        mayBeEvicted || state.log.chainAt(entry.slot) === entry.chain,
+        "a process knows the chain of every slot of its log, except for evicted facts (INV-3)",
       );
     }
   }

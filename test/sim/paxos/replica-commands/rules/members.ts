@@ -10,6 +10,7 @@ import {
   hasEntry,
   type LogNode,
 } from "../../../../../src/testing/cluster/safety/log.ts";
+import { findAcknowledgement } from "./identity.ts";
 import {
   isQuorum,
   listVoters,
@@ -25,13 +26,15 @@ export class MemberRules implements Rules {
   #checked: Configuration | undefined;
   /** The entry of each change that this process has appended, by request. */
   readonly #appended = new Map<number, LogNode>();
+  /** The members that were `streaming` after the previous turn, if this node was the leader. */
+  #streaming: readonly NodeId[] = [];
 
   constructor(watched: Watched) {
     this.#watched = watched;
     this.#checkConfiguration();
   }
 
-  onTurn({ actions }: TurnRecord): void {
+  onTurn({ actions, received }: TurnRecord): void {
     const { node, state, history, before, led } = this.#watched;
     this.#checkConfiguration();
     const { config } = history.log;
@@ -41,8 +44,10 @@ export class MemberRules implements Rules {
       config !== before.log.config &&
       sameBallot(config.origin, leader.ballot)
     ) {
-      this.#checkChange(leader, config);
+      this.#checkChange(leader, config, received);
     }
+    const peers = state.role.type === "leader" ? [...state.role.peers.values()] : [];
+    this.#streaming = peers.filter((peer) => peer.state === "streaming").map(({ id }) => id);
     must(
       state.role.type !== "leader" || state.voters.includes(node.id),
       "a leader that is no longer a voter steps down (M4)",
@@ -74,7 +79,7 @@ export class MemberRules implements Rules {
     );
   }
 
-  #checkChange({ ballot, change }: Leader, entry: LogNode): void {
+  #checkChange({ ballot, change }: Leader, entry: LogNode, received: TurnRecord["received"]): void {
     const { node, before, cluster } = this.#watched;
     if (change !== undefined) this.#appended.set(change.id, entry);
     must(
@@ -85,8 +90,17 @@ export class MemberRules implements Rules {
     must(this.#isComplete(previous), "a change starts after the previous one is complete (M6)");
     const next = cluster.configurationAt(entry);
     must(listVoters(next).includes(node.id), "a leader never removes or demotes itself (M2)");
+    // M2, A1. A member is in step while it is `streaming`, which it becomes by acknowledging the
+    // ballot. The change may follow such an acknowledgement within one turn.
+    const acknowledgers = received.flatMap(({ from, message }) => {
+      const vote = findAcknowledgement(message);
+      return vote !== undefined && sameBallot(vote.ballot, ballot) ? [from] : [];
+    });
+    const { acknowledged } = cluster.historyOf(ballot);
     const wasInStep = (id: NodeId) =>
-      id === node.id || cluster.historyOf(ballot).acknowledged[id] !== undefined;
+      id === node.id ||
+      acknowledgers.includes(id) ||
+      (this.#streaming.includes(id) && acknowledged[id] !== undefined);
     const promoted = listVoters(next).filter((id) => !listVoters(previous).includes(id));
     must(
       isQuorum(next, wasInStep) && promoted.every(wasInStep),

@@ -63,6 +63,7 @@ const step = fc.oneof(
   kind(2, "snapshot", { replacesLeader: fc.boolean() }),
 );
 type Step = typeof step extends fc.Arbitrary<infer T> ? T : never;
+type Obstacle = Pick<Extract<Step, { type: "run" }>, "obstacle" | "nth">;
 
 interface Caller {
   readonly session: SessionId;
@@ -102,7 +103,7 @@ class Run {
         const batches = step.ages.flatMap(
           (age) => this.#sent.at(-1 - (age % this.#sent.length)) ?? [],
         );
-        return void this.#run(batches, createObstacle(step), step.parts);
+        return void this.#run(batches, step, step.parts);
       }
       case "apply":
         return this.#apply(step.entries);
@@ -210,18 +211,20 @@ class Run {
 
   #commit(batch: Batch): Round {
     this.#apply();
-    const round = this.#run([batch], {}, 1);
+    const round = this.#run([batch], { obstacle: "none", nth: 1 }, 1);
     this.#apply();
     return round;
   }
 
-  #run(batches: readonly Batch[], obstacle: Partial<ForkParts>, parts: number): Round {
+  #run(batches: readonly Batch[], obstacle: Obstacle, parts: number): Round {
     this.#rounds += 1;
-    const fork = this.#leader.createFork({ ...obstacle, timestamp: BigInt(1_000 * this.#rounds) });
+    const timestamp = BigInt(1_000 * this.#rounds);
+    const fork = this.#leader.createFork({ ...createObstacle(obstacle), timestamp });
     const pending = this.#inFlight.flatMap(({ round }) => round ?? []);
     for (const round of pending) fork.assume(round);
     if (!batches.every((batch) => fork.run(batch))) reached.note("a round that ends early");
     const round = fork.finish();
+    checkFailures(batches, round, obstacle);
     if (round.batches.length === 0) return round;
     if (pending.length > 0) reached.note("overlapping rounds");
     const base = this.#leader.machine.state.revision + pending.length;
@@ -297,7 +300,31 @@ function createCaller(session: SessionId, user?: string): Caller {
   return { session, user, waiting: [], lastSerial: 0 };
 }
 
-function createObstacle({ obstacle, nth }: Extract<Step, { type: "run" }>): Partial<ForkParts> {
+/** A call fails only as its order says, or because of the obstacle that its round has met. */
+function checkFailures(batches: readonly Batch[], round: Round, { obstacle }: Obstacle): void {
+  const unordered = round.batches.flatMap(({ session, calls }) => {
+    const sent = batches.filter((batch) => batch.session === session).flatMap(({ calls }) => calls);
+    return calls.flatMap(({ serial, result }) => {
+      if (result.type === "returned") return [];
+      const { input } = sent.find((call) => call.serial === serial) ?? assert.fail();
+      const { ending } = Object(decodeValue(input));
+      const code = ending === "refuse" ? "TSO_COMMAND_REFUSED" : "TSO_COMMAND_FAILED";
+      const isOrdered =
+        ending !== "return" && result.code === code && result.detail.includes("as ordered");
+      return isOrdered ? [] : [{ session, ...result }];
+    });
+  });
+  for (const { session, code, detail } of unordered) {
+    const isExplained =
+      (obstacle === "room" && code === "TSO_OVERLOADED" && isClient(session)) ||
+      (obstacle === "quota" && code === "TSO_LIMIT_REACHED") ||
+      (obstacle === "stopped" && code === "TSO_COMMAND_FAILED" && detail.includes("too long"));
+    assert(isExplained, `a call has failed without a cause: ${code}: ${detail}`);
+  }
+  assert(obstacle === "room" || unordered.length <= 1, "one obstacle fails at most one call");
+}
+
+function createObstacle({ obstacle, nth }: Obstacle): Partial<ForkParts> {
   let checks = 0;
   const failNth = () =>
     ++checks === nth ? new OracleError("TSO_LIMIT_REACHED", obstacle) : undefined;

@@ -15,6 +15,7 @@ import type { Entry } from "../../../../src/backends/host-log/replica.ts";
 import { frameCodec } from "../../../../src/envelope/frame.ts";
 import { takeBlocks } from "../../../../src/index.ts";
 import type { Epoch } from "../../../../src/lib/base/epoch.ts";
+import { OracleError } from "../../../../src/lib/base/errors.ts";
 import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import type { StateMachine } from "../../../../src/log.ts";
 import { FaultyProcess, REQUEST_FAULTS } from "../../../support/host-log/faulty-process.ts";
@@ -111,6 +112,7 @@ export const anyLatePlan = fc
 
 type Drawn<A> = A extends fc.Arbitrary<infer T> ? T : never;
 type Abandonment = Drawn<typeof anyAbandonment>;
+type Method = "open" | "barrier" | "lead" | "compact" | "backup";
 type Overdue = "saveSnapshot" | "trim";
 interface Plan extends Drawn<typeof anyPlan> {
   readonly late?: { abandonments: readonly Abandonment[]; overdue: Overdue | undefined };
@@ -133,6 +135,7 @@ interface Start {
   /** Whether it receives no random calls. */
   isIdle: boolean;
   isRetired: boolean;
+  isClosed: boolean;
   dropsSnapshot: boolean;
   /** The time at which it first sent the last of its records that took effect. */
   renewedAt: number;
@@ -323,7 +326,8 @@ class Run {
   async #passBarrier(start: Start, log: HostLogNode): Promise<void> {
     const { last } = this.#hosts.log;
     const { restores } = start;
-    if (!(await succeeds(log.barrier({ signal: this.#drawSignal() })))) return;
+    const signal = this.#drawSignal();
+    if (!(await this.#succeeds(start, "barrier", log.barrier({ signal }), signal))) return;
     if (start.restores > restores) this.#reached.add("a barrier across a restore");
     this.#checkCurrent(start, last);
   }
@@ -341,15 +345,16 @@ class Run {
     if (start.log === undefined) return;
     start.leadCalls += 1;
     const former = this.#leader;
-    if (!(await succeeds(start.log.lead()))) return;
+    if (!(await this.#succeeds(start, "lead", start.log.lead()))) return;
     assert(Number.isFinite(start.renewedAt), "lead() has returned on a node that has never led");
     if (former !== undefined && !former.process.isKilled) this.#callRandomly(former);
   }
 
-  async #compact({ log }: Start, afterMs = 0): Promise<void> {
+  async #compact(start: Start, afterMs = 0): Promise<void> {
+    const { log } = start;
     await this.#hosts.pass(afterMs);
     const { last } = this.#hosts.log;
-    if (log === undefined || !(await succeeds(log.compact()))) return;
+    if (log === undefined || !(await this.#succeeds(start, "compact", log.compact()))) return;
     assert(this.#savedThrough >= last, "compact() has omitted an entry from before the call");
   }
 
@@ -364,10 +369,10 @@ class Run {
     if (lagging.log !== undefined) this.#track(lagging, this.#passBarrier(lagging, lagging.log));
   }
 
-  async #backUp({ log }: Start): Promise<void> {
+  async #backUp(start: Start): Promise<void> {
     const { last } = this.#hosts.log;
-    const backup = log?.backup();
-    if (backup === undefined || !(await succeeds(backup))) return;
+    const backup = start.log?.backup();
+    if (backup === undefined || !(await this.#succeeds(start, "backup", backup))) return;
     const position = await this.#witness.checkSnapshot(await backup);
     assert(position >= last, "a backup lacks an entry from before the call");
   }
@@ -378,6 +383,7 @@ class Run {
       start.isRetired = true;
       await start.log.retire();
     }
+    start.isClosed = true;
     await start.log.close();
     for (const epoch of this.#epochs) {
       assert(!(await start.log.confirm(epoch)), "a closed node has confirmed an epoch");
@@ -402,6 +408,7 @@ class Run {
       leadCalls: 0,
       isIdle: false,
       isRetired: false,
+      isClosed: false,
       dropsSnapshot: false,
       renewedAt: Number.NEGATIVE_INFINITY,
     };
@@ -423,8 +430,8 @@ class Run {
       },
       { timers: process.timers, random: () => prng.next(), writer },
     );
-    this.#track(start, succeeds(opening));
-    if (await succeeds(opening)) {
+    this.#track(start, this.#succeeds(start, "open", opening));
+    if (await this.#succeeds(start, "open", opening)) {
       start.log = await opening;
       start.log.done.catch(this.failure.reject);
       this.#checkCurrent(start, last);
@@ -616,6 +623,29 @@ class Run {
     return controller.signal;
   }
 
+  /**
+   * Returns false for a failure that the method's `@throws` allows, and throws any other error. A
+   * deadline needs no injected fault, because that is a matter of liveness: the call has given no
+   * answer that could be wrong.
+   */
+  #succeeds(start: Start, method: Method, call: Promise<unknown>, signal?: AbortSignal) {
+    const { timers } = this.#hosts;
+    const lateFrom = timers.now() + this.#plan.options.deadlineMs;
+    const usesSnapshots = method === "open" || method === "compact";
+    const isAllowed = (error: unknown): boolean => {
+      if (signal?.aborted === true && error === signal.reason) return true;
+      const code = error instanceof OracleError ? error.code : undefined;
+      if (code === "TSO_DEADLINE") return timers.now() >= lateFrom;
+      if (code === "TSO_CLOSED") return start.isClosed;
+      if (code === "TSO_NO_LEADER") return method === "lead";
+      return usesSnapshots && /was lost|returns an older one/.test(String(error));
+    };
+    return call.then(
+      () => true,
+      (error) => (isAllowed(error) ? false : Promise.reject(error)),
+    );
+  }
+
   #track(start: Start, call: Promise<unknown>): void {
     this.#unanswered.set(call, start);
     call.then(() => this.#unanswered.delete(call), this.failure.reject);
@@ -628,15 +658,6 @@ class Run {
 
 function listCommands({ body }: LogRecord): readonly string[] {
   return body.type === "commands" ? body.commands.map(readText) : [];
-}
-
-/** Returns false if an injected fault explains a failure, and throws any other error. */
-function succeeds(call: Promise<unknown>): Promise<boolean> {
-  const expected = /was lost|^aborted|returns an older one|TSO_(DEADLINE|CLOSED|NO_LEADER)/;
-  return call.then(
-    () => true,
-    (error) => (expected.test(String(error)) ? false : Promise.reject(error)),
-  );
 }
 
 /** Lets entries and calls arrive while a node's journal is being saved or restored. */

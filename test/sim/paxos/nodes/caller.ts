@@ -5,9 +5,12 @@ import type { Epoch } from "../../../../src/lib/base/epoch.ts";
 import { OracleError } from "../../../../src/lib/base/errors.ts";
 import type { ReplicatedLog } from "../../../../src/log.ts";
 import type { PaxosNode } from "../../../../src/paxos/node/node.ts";
+import type { FreshSnapshot } from "../../../../src/paxos/node/snapshots/fresh-snapshot.ts";
 import { DiskCrashed } from "../../../../src/testing/faulty-disk.ts";
 import type { Proposal } from "./history.ts";
 import { decodeChunk, type Probe, type Surroundings } from "./probe.ts";
+
+const BACKUP_DEADLINE_MS = 200;
 
 export class Caller {
   readonly node: PaxosNode;
@@ -151,17 +154,46 @@ export class Caller {
   }
 
   async #backUp(): Promise<void> {
-    const { history } = this.#around;
     const count = this.probe.commands.length;
+    const snapshot = await this.#takeSnapshot();
+    const commands = snapshot && (await this.#readSnapshot(snapshot));
+    if (snapshot === undefined || commands === undefined) return;
+    const { history } = this.#around;
+    assert(commands.length >= count, "a requested snapshot holds all that the node had applied");
+    assert.deepEqual(commands, history.commandsThrough(snapshot.slot));
+    history.reached.add("backup");
+  }
+
+  /** Returns undefined after a failure that the contract of `PaxosNode.snapshot` allows. */
+  async #takeSnapshot(): Promise<FreshSnapshot | undefined> {
+    const { timers } = this.#around.world;
+    const endsAt = timers.now() + BACKUP_DEADLINE_MS;
+    const hasStarted = this.node.status().appliedThrough !== undefined;
     try {
-      const { slot, chunks } = await this.node.snapshot({ deadlineMs: 200 });
-      const commands: string[] = [];
-      for await (const chunk of chunks) commands.push(...decodeChunk(chunk));
-      assert(commands.length >= count, "a requested snapshot holds all that the node had applied");
-      assert.deepEqual(commands, history.commandsThrough(slot));
-      history.reached.add("backup");
+      return await this.node.snapshot({ deadlineMs: BACKUP_DEADLINE_MS });
     } catch (error) {
-      if (!(error instanceof OracleError || error instanceof DiskCrashed)) throw error;
+      const code = error instanceof OracleError ? error.code : undefined;
+      if (code === "TSO_CLOSED" || code === "TSO_STORAGE") return undefined;
+      if (code === "TSO_DEADLINE" && timers.now() >= endsAt) return undefined;
+      if (code === "TSO_NO_LEADER" && !hasStarted) return undefined;
+      throw error;
+    }
+  }
+
+  /** Returns undefined if the disk fails, or as `FreshSnapshot.chunks` allows. */
+  async #readSnapshot({ slot, chunks }: FreshSnapshot): Promise<readonly string[] | undefined> {
+    const ids = this.probe.listSnapshots(slot);
+    const commands: string[] = [];
+    try {
+      for await (const chunk of chunks) commands.push(...decodeChunk(chunk));
+      return commands;
+    } catch (error) {
+      if (error instanceof DiskCrashed) return undefined;
+      if (!(error instanceof OracleError)) throw error;
+      if (error.code === "TSO_STORAGE" || error.code === "TSO_CLOSED") return undefined;
+      const left = this.probe.listSnapshots(slot);
+      if (ids.some((id) => !left.includes(id))) return undefined;
+      throw error;
     }
   }
 

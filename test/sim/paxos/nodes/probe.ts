@@ -51,6 +51,7 @@ export class Probe implements StateMachine {
   readonly #faults: Faults;
   readonly #crash: () => void;
   readonly #result = new Uint32Array(1);
+  #storage: LogStorage | undefined;
   #durable: Image | undefined;
   #isWriting = false;
   #isCapturing = false;
@@ -118,8 +119,15 @@ export class Probe implements StateMachine {
     };
   }
 
+  /** Returns the IDs of the stored snapshots of a slot. */
+  listSnapshots(slot: number): readonly string[] {
+    const stored = this.#storage?.snapshots() ?? [];
+    return stored.filter((meta) => meta.slot === slot).map(({ id }) => id);
+  }
+
   wrapStorage(storage: LogStorage): LogStorage {
     const { history } = this.#around;
+    this.#storage = storage;
     return override(storage, {
       recovered: () => {
         const recovered = storage.recovered();

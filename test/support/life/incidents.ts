@@ -11,8 +11,6 @@ import type { Release } from "./releases.ts";
 
 /** "An archive restores every point in its range" allows a minute to notice a damaged file. */
 const NOTICE_MS = 61_000;
-/** The time by which the start of a range can follow the snapshot of its base. */
-const BACKUP_MS = 500;
 
 export async function kill(life: Deployment, pod: number): Promise<void> {
   const { disk } = life.volumeOf(pod);
@@ -173,7 +171,7 @@ async function checkShortCopy(life: Deployment, copy: FaultyDisk): Promise<void>
     if (restored === undefined) continue;
     const allowed = events.filter(({ fromMs }) => fromMs <= ms);
     const included = findIncluded(allowed, restored.readTable);
-    const earlier = allowed.filter((event) => event.throughMs < ms - BACKUP_MS);
+    const earlier = allowed.filter((event) => event.throughMs < ms);
     const missing = earlier.filter((event) => !included.includes(event));
     assert.deepEqual(missing, [], "a short copy has every command before a time that it restores");
     return;

@@ -24,6 +24,7 @@ export function newPeer(id: NodeId, tick: number): Peer {
     state: "unpromised",
     match: slot(0),
     next: slot(1),
+    syncThrough: slot(0),
     info: undefined,
     boot: 0,
     inflight: [],
@@ -101,6 +102,7 @@ export function syncPeer(replica: ReplicaState, role: Leader, peer: Peer, info: 
   peer.state = "syncing";
   peer.next = slot(base + 1);
   noteSent(peer, entries, replica.now);
+  peer.syncThrough = through;
   peer.sentDecided = replica.decidedThrough;
   replica.send(peer.id, {
     type: "sync",
@@ -118,7 +120,13 @@ export function syncPeer(replica: ReplicaState, role: Leader, peer: Peer, info: 
  * A6. Whether a sync-request may have crossed the sync. A follower repeats its request until the
  * sync arrives, but requests a sync from its last decided entry if a sync or its probe did not fit.
  */
-export function isSyncInFlight({ state, info, wasProbed }: Peer, request: LogState): boolean {
+export function isSyncInFlight(peer: Peer, request: LogState): boolean {
+  const { state, info, wasProbed } = peer;
+  // An acknowledgement from before the sync makes the peer `streaming`, and its probes accepts. A
+  // follower that has lost the sync answers those with an ordinary request.
+  if (state === "streaming") {
+    return peer.match < peer.syncThrough && !wasProbed && !isFromDecided(request);
+  }
   if (state !== "syncing" || info === undefined) return false;
   return !isFromDecided(request) || (isFromDecided(info) && !wasProbed);
 }
@@ -364,6 +372,7 @@ function sendProbe(replica: ReplicaState, role: Leader, peer: Peer, after: LogPo
 function clearInflight(peer: Peer): void {
   peer.lastSent = undefined;
   peer.wasProbed = false;
+  peer.syncThrough = slot(0);
   peer.inflight = [];
   peer.inflightBytes = 0;
 }

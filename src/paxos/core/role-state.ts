@@ -151,6 +151,8 @@ export interface Peer {
   /** The last slot and the size of each unacknowledged message, in order. */
   inflight: { readonly through: Slot; readonly bytes: number }[];
   inflightBytes: number;
+  /** The last slot of the latest sync, or 0 once the messages in flight have been given up. */
+  syncThrough: Slot;
   /** After a resend, one message at a time is sent until one is acknowledged. */
   isResending: boolean;
   /** The last entry in flight, which a probe continues. It may no longer be in memory (rule A6). */

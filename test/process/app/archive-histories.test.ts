@@ -220,6 +220,13 @@ test("a short copy is refused, and restores through the last whole record on req
   expect(await listOrders("--data-dir new")).toBe("ab");
 });
 
+test("the refusal of a copy without any change says that its time is inexact", async () => {
+  await buy("data", "a");
+  for (const name of readdirSync(at("archive/shop"))) truncateSync(at(`archive/shop/${name}`), 0);
+  const { stderr } = await run("import --archive archive --data-dir new --skip 5");
+  expect(stderr).toMatch(/--until\) to \S+Z\. Commands from just before/);
+});
+
 test("a vanished archive is reported, also after a restart, until its marker is deleted", async () => {
   await buy("data", "a");
   renameSync(at("archive"), at("volume"));

@@ -1,6 +1,6 @@
 /** The failures, deploys and mistakes that a cluster survives. */
 import assert from "node:assert/strict";
-import { listBases } from "../../../src/app/archive/files/bases.ts";
+import { listBases, readBaseBackup } from "../../../src/app/archive/files/bases.ts";
 import { DAY_MS } from "../../../src/lib/platform/format.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { ARCHIVE, copyArchive, listPaths, restore, writeFile } from "../disk/archives.ts";
@@ -164,14 +164,19 @@ export async function copyLiveArchive(life: Deployment, pod: number): Promise<vo
 /** Steps back from the end of a short copy, to the first time that it restores. */
 async function checkShortCopy(life: Deployment, copy: FaultyDisk): Promise<void> {
   const { events } = life.model;
-  const startMs = (await listBases(copy, ARCHIVE)).bases.at(-1)?.fromMs ?? 0;
+  const base = (await listBases(copy, ARCHIVE)).bases.at(-1);
+  const startMs = base?.fromMs ?? 0;
   const times = [startMs, ...events.map(({ fromMs }) => fromMs).filter((ms) => ms > startMs)];
   for (const ms of times.toReversed().filter((each) => !life.model.isDisputed(each))) {
     const restored = await restore(copy, new Date(ms)).catch(allowRefusal);
     if (restored === undefined) continue;
     const allowed = events.filter(({ fromMs }) => fromMs <= ms);
     const included = findIncluded(allowed, restored.readTable);
-    const earlier = allowed.filter((event) => event.throughMs < ms);
+    // "An archive restores every point in its range" excepts the moments in which a base was taken,
+    // if no later change is left.
+    const backup = base && ms === startMs ? await readBaseBackup(copy, ARCHIVE, base) : undefined;
+    const completeBeforeMs = backup?.application.exportedAtMs ?? ms;
+    const earlier = allowed.filter((event) => event.throughMs < completeBeforeMs);
     const missing = earlier.filter((event) => !included.includes(event));
     assert.deepEqual(missing, [], "a short copy has every command before a time that it restores");
     return;

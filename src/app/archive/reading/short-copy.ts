@@ -66,9 +66,11 @@ async function findShortSegment({ disk, segments }: Chain): Promise<string | und
   return undefined;
 }
 
-function refuseShort({ path, cursor, throughMs }: ShortEnd): OracleError {
+function refuseShort({ path, cursor, last, throughMs }: ShortEnd): OracleError {
+  // The time of a base is read after its snapshot, and commands continue meanwhile.
+  const caveat = last === undefined ? ". Commands from just before that time may be missing" : "";
   return refuseArchive(
     path,
-    `the file is missing or truncated. Put it back, or restore through the last whole record, ${cursor}, by setting until (--until) to ${isoTime(throughMs)}`,
+    `the file is missing or truncated. Put it back, or restore through the last whole record, ${cursor}, by setting until (--until) to ${isoTime(throughMs)}${caveat}`,
   );
 }

@@ -56,7 +56,7 @@ beforeAll(() => {
   for (const part of ["package.json", "vitest.config.ts", "test/support"]) {
     cpSync(join(root, part), join(project, part), { recursive: true });
   }
-  symlinkSync(join(root, "node_modules"), join(project, "node_modules"));
+  for (const part of ["node_modules", "src"]) symlinkSync(join(root, part), join(project, part));
   writeFileSync(join(project, "test/failing.test.ts"), FAILING_PROPERTIES);
   original = run("ALL_REPETITIONS=true RUNS=2000 SEED=7 npm run properties");
 });

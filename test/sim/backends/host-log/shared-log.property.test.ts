@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { describe, expect } from "vitest";
+import { describe, expect, test } from "vitest";
 import { property } from "../../../support/property.ts";
 import { isNightly } from "../../../support/seeds.ts";
 import { BROKEN, type Damage, ERASED, type Outcome, simulateSharedLog } from "./shared-log.ts";
@@ -29,6 +29,13 @@ describe.each(BROKEN)("with erasures and %s", (damage) => {
   );
 });
 
+test("a recovery warns of the rounds that depend on a leader's lost last record", async () => {
+  const outcome = await simulateSharedLog("lost records", 1_443_304_391, true);
+  expect(outcome).toMatchObject({ lacksLastRecord: true, wrong: [], mixed: [], isRepeated: false });
+  expect(outcome.unbilled, "the machines end at different points").not.toEqual([]);
+  expect(outcome.report).toContain("could not be kept");
+});
+
 /** Defines a property that checks the safety of every recovery, and then calls `checkLosses`. */
 function checkRecoveries(name: string, damage: Damage, checkLosses?: (outcome: Outcome) => void) {
   let salvages = 0;
@@ -37,7 +44,11 @@ function checkRecoveries(name: string, damage: Damage, checkLosses?: (outcome: O
     fc.asyncProperty(fc.noBias(fc.nat()), fc.boolean(), async (seed, isConsecutive) => {
       const outcome = await simulateSharedLog(damage, seed, isConsecutive);
       expect(outcome, outcome.report).toMatchObject({ wrong: [], mixed: [], isRepeated: false });
-      expect(outcome.unbilled, "orders that nobody will invoice again").toEqual([]);
+      // host-log.md, "Rounds that are lost": machines can end at different points only if a
+      // leader's last record is gone, because no later serial reveals that.
+      if (!outcome.lacksLastRecord) {
+        expect(outcome.unbilled, "orders that nobody will invoice again").toEqual([]);
+      }
       checkLosses?.(outcome);
       if (outcome.report.includes("rounds that remain")) salvages += 1;
     }),

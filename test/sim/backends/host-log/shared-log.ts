@@ -33,6 +33,8 @@ export interface Outcome {
   readonly isRepeated: boolean;
   /** Whether the log lacks the last record of the snapshot's leader, and a bid comes next. */
   readonly isUnanchored: boolean;
+  /** Whether the log has lost the last record of a leader, and still has a later bid. */
+  readonly lacksLastRecord: boolean;
   readonly report: string;
 }
 
@@ -70,7 +72,9 @@ export async function simulateSharedLog(
   const snapshot = site.witness ?? newest;
   const { progress } = decodeSnapshot(snapshot);
   const isUnanchored = lacksAnchor(hosts, progress);
+  const undamaged = listRecords(hosts, progress.position);
   damageLog(hosts, damage, progress.position);
+  const lacksLastRecord = damage === "lost records" && hasLostLastRecord(hosts, undamaged);
 
   const { machine, oracle } = embedMachines({ ledger, shop, journal: new Journal() });
   const { report } = await hosts.recover({
@@ -85,7 +89,7 @@ export async function simulateSharedLog(
   });
   const audited = await site.audit();
   assert.deepEqual(site.failures, [], "no node stops on an intact log");
-  return { ...audited, isUnanchored, report: report.join("\n") };
+  return { ...audited, isUnanchored, lacksLastRecord, report: report.join("\n") };
 }
 
 type Node = Awaited<ReturnType<Site["start"]>>;
@@ -357,10 +361,25 @@ function lacksAnchor(hosts: Hosts, { position, leader }: Progress): boolean {
   return types.find((type) => type === "bid" || type === "commands") === "bid";
 }
 
+function hasLostLastRecord(hosts: Hosts, undamaged: ReturnType<typeof listRecords>): boolean {
+  const remaining = listRecords(hosts, 0);
+  const lost = undamaged.findLast(
+    ({ position, body }) =>
+      body.type === "commands" && !remaining.some((each) => each.position === position),
+  );
+  if (lost === undefined) return false;
+  const next = remaining.find(
+    ({ position, writer, body }) =>
+      position > lost.position &&
+      (body.type === "bid" || (body.type === "commands" && writer === lost.writer)),
+  );
+  return next?.body.type === "bid";
+}
+
 function listRecords({ log }: Hosts, after: number) {
   return log.entries
     .filter(({ position, bytes }) => position > after && isRecord(bytes))
-    .map(({ position, bytes }) => ({ position, body: decodeRecord(bytes).body }));
+    .map(({ position, bytes }) => ({ position, ...decodeRecord(bytes) }));
 }
 
 function listCommands(body: Body): readonly Uint8Array[] {

@@ -39,7 +39,8 @@ property(
   "an abandoned request contradicts no answer, whether it arrives before or after the next ones",
   fc.asyncProperty(fc.noBias(anyLatePlan), (plan) => checkAnswers(plan, reachedLate)),
   {
-    runs: LATE_RUNS,
+    // One case in 16 applies a request after its deadline, so one seed in 50 has none in 60 cases.
+    runs: 3 * LATE_RUNS,
     quickRuns: LATE_RUNS,
     afterRuns(numRuns) {
       if (numRuns < LATE_RUNS) return;

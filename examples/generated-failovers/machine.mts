@@ -31,7 +31,7 @@ export const machine = defineMachine({
       return token;
     },
 
-    /** Frees a lock, whoever holds it, and returns the token that has become invalid. */
+    /** Releases a lock regardless of its holder, and returns the revoked token. */
     revoke({ locks, results }, { id, lock }: Request, tx) {
       const known = results.get(id);
       if (known !== undefined) return known;

@@ -12,7 +12,7 @@ const HAND_OVER_MS = 100;
 /** The time that a healed node has to answer a read. */
 const READ_MS = 120_000;
 
-/** What has happened in a case, which is filled in as it runs. */
+/** The events and calls of a case, which are recorded while it runs. */
 export class History {
   readonly events: string[] = [];
   readonly calls: AnsweredCall[] = [];

@@ -120,7 +120,7 @@ export class SequenceSessions {
   #session: SequenceSession | undefined;
   /** The pending attempt to open a session. It resolves to `undefined` if none is available. */
   #opening: Promise<SequenceSession | undefined> | undefined;
-  /** What the servers' latest answer to `OpenSession` has shown. */
+  /** Whether the servers support sessions, according to their latest answer to `OpenSession`. */
   #support: "unknown" | "present" | "absent" = "unknown";
   #isRefusedUntil = 0;
   /** Whether the missing session has been logged since the last successful request in a session. */
@@ -339,7 +339,7 @@ export class SequenceSessions {
       return this.#session;
     } catch (error) {
       if (!hasCode(error, "TSO_SERVER_ERROR")) throw error;
-      // The missing member may arrive at any moment, so the next call asks again.
+      // The cluster can activate sessions at any time, so the next call retries.
       if (!error.detail.includes(CLAIMS_NOT_ACTIVE)) {
         this.#support = "absent";
         this.#isRefusedUntil = timers.now() + REOPEN_DELAY_MS;
@@ -349,7 +349,7 @@ export class SequenceSessions {
     }
   }
 
-  /** An ambiguous refusal is taken to mean what the servers' latest answer has shown. */
+  /** Returns how long to retry an ambiguous refusal, based on the known support for sessions. */
   #choosePatienceMs(deadlineMs: number): number {
     if (this.#support === "present") return Number.POSITIVE_INFINITY;
     if (this.#support === "absent") return 0;

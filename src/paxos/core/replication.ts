@@ -122,8 +122,8 @@ export function syncPeer(replica: ReplicaState, role: Leader, peer: Peer, info: 
  */
 export function isSyncInFlight(peer: Peer, request: LogState): boolean {
   const { state, info, wasProbed } = peer;
-  // An acknowledgement from before the sync makes the peer `streaming`, and its probes accepts. A
-  // follower that has lost the sync answers those with an ordinary request.
+  // An acknowledgement from before the sync makes the peer `streaming`, so the leader probes with an
+  // accept. If the sync was lost, the follower answers with an ordinary request, which must be served.
   if (state === "streaming") {
     return peer.match < peer.syncThrough && !wasProbed && !isFromDecided(request);
   }

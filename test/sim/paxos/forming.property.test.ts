@@ -26,7 +26,10 @@ interface Life {
 
 type Act = readonly [type: keyof typeof ACTS, at: number];
 
-/** Older messages are lost, as any message may be. */
+/**
+ * The number of messages that stay in flight, which bounds the size of a case. Dropping older ones
+ * excuses nothing, because the protocol must tolerate the loss of any message.
+ */
 const NET_MAX = 100;
 
 const ACTS = {

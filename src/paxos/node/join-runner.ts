@@ -5,6 +5,7 @@
 import { invalidOption, messageOf } from "../../lib/base/errors.ts";
 import type { NodeId } from "../../lib/base/ids.ts";
 import { FORMATS } from "../../lib/base/member-formats.ts";
+import { INIT_WARNING, nameOption } from "../../lib/base/option-names.ts";
 import { type Configuration, NO_NODE } from "../core/model/configuration.ts";
 import type { Charter } from "../forming/charter.ts";
 import { type Answer, answerCodec, type Question, questionCodec } from "../joining/messages.ts";
@@ -39,6 +40,11 @@ const WARN_EVERY_MS = 5_000;
 /** The maximum number of addresses to contact. Invitations and redirects add to the list. */
 const ADDRESSES_MAX = 64;
 
+/** A wrong path and a forgotten first start look the same to the node, so it names both. */
+const NO_CLUSTER =
+  "this node has no data, and finds no cluster to join: check the path, the volume and the other nodes. " +
+  `Only for a cluster's very first start, give every node ${nameOption("--init")} and ${nameOption("--peers")}. ${INIT_WARNING}`;
+
 export class JoinRunner {
   readonly #options: ResolvedNodeOptions;
   readonly #join: ResolvedJoin;
@@ -69,6 +75,17 @@ export class JoinRunner {
 
   /** Messages that explain why this node has not joined yet. */
   get problems(): readonly string[] {
+    const failures = this.#listFailures();
+    return failures.length > 0 && this.#mayNeedInit ? [NO_CLUSTER, ...failures] : failures;
+  }
+
+  /** Whether nothing that this node knows shows that its cluster exists. */
+  get #mayNeedInit(): boolean {
+    const { storage, isFoundingForbidden } = this.#options;
+    return storage.founding.type === "unformed" && !this.#hasFoundCluster && !isFoundingForbidden;
+  }
+
+  #listFailures(): readonly string[] {
     // Nodes that are still forming a cluster refuse join requests. That is expected, and is not
     // reported while this node may be one of the founders.
     const mayForm = !this.#hasFoundCluster && this.#options.peers.length > 0;
@@ -167,11 +184,12 @@ export class JoinRunner {
 
   #warn(): void {
     const { timers, logger } = this.#options;
-    if (timers.now() < this.#warnedAt + WARN_EVERY_MS || this.problems.length === 0) return;
+    const failures = this.#listFailures();
+    if (timers.now() < this.#warnedAt + WARN_EVERY_MS || failures.length === 0) return;
     this.#warnedAt = timers.now();
     logger.warn(
-      { event: "join-waits", problems: this.problems.join("; ") },
-      "no member has added this node yet",
+      { event: "join-waits", problems: failures.join("; ") },
+      this.#mayNeedInit ? NO_CLUSTER : "no member has added this node yet",
     );
   }
 }

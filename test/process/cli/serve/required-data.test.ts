@@ -79,7 +79,9 @@ describe.each(KINDS)("$name", ({ own }) => {
 
     const wrong = IDS.map((id) => member(id, "wrong", ["--config", "required.json"]));
     await Promise.all(wrong.map((node) => node.serving()));
-    expect(await ask("status")).toContain(REQUIRE);
+    const status = await ask("status");
+    expect(status).toContain(REQUIRE);
+    expect(status).not.toContain("--init");
     await killAll(wrong);
     for (const node of wrong) {
       expect(eventsOf(node)).toContain("data-required");

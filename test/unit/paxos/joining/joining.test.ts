@@ -1,6 +1,7 @@
 /** Nodes that join a running cluster, and members that change, with real nodes and virtual time. */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { NodeId } from "../../../../src/lib/base/ids.ts";
+import { INIT_WARNING, nameOption } from "../../../../src/lib/base/option-names.ts";
 import type { MemberChange } from "../../../../src/paxos/core/model/configuration.ts";
 import type { ChangeOutcome } from "../../../../src/paxos/joining/admission.ts";
 import { answerCodec, questionCodec } from "../../../../src/paxos/joining/messages.ts";
@@ -34,6 +35,12 @@ async function waitForCatchUp(place: number): Promise<void> {
     const joined = world.running(place);
     return joined.machine.commands.length === machine.commands.length;
   });
+}
+
+async function waitForWarning(): Promise<{ readonly text: string }> {
+  const find = () => world.lines.find(({ event }) => event === "join-waits");
+  await world.until("it warns that it waits", () => find() !== undefined);
+  return { text: find()?.text ?? "" };
 }
 
 const roles = async (): Promise<readonly string[]> =>
@@ -111,10 +118,44 @@ describe("a new machine", () => {
 
   test("names the members that it cannot ask", async () => {
     const node = await joining(4);
-    await world.until("it says so", () =>
-      world.lines.some(({ event, text }) => event === "join-waits" && text.includes("no member")),
-    );
+    await waitForWarning();
     expect(node.node.status().problems.join()).toContain("no answer from node-1:7000");
+  });
+
+  test("mentions init, with its warning, while it has no data and finds no cluster", async () => {
+    const { node } = await joining(4);
+    const { text } = await waitForWarning();
+    for (const message of [text, node.status().problems.join()]) {
+      expect(message).toContain(nameOption("--init"));
+      expect(message).toContain(INIT_WARNING);
+    }
+  });
+
+  test("does not mention init if its host forbids a new cluster", async () => {
+    const { node } = await joining(4, { isFoundingForbidden: true });
+    const { text } = await waitForWarning();
+    expect([text, ...node.status().problems].join()).not.toContain("--init");
+  });
+
+  test("does not mention init once it has found a cluster, even one without a leader", async () => {
+    await world.startAll();
+    await world.apply("one");
+    world.crash(2);
+    world.crash(3);
+    await world.pass(10_000);
+    const { node } = await joining(4);
+    const { text } = await waitForWarning();
+    expect([text, ...node.status().problems].join()).not.toContain("--init");
+  });
+
+  test("does not mention init if it has data", async () => {
+    await world.startAll();
+    await joining(4);
+    await world.until("it has an id", () => world.running(4).node.node === 4);
+    for (const id of [1, 2, 3, 4]) world.crash(id);
+    const { node } = await joining(4);
+    const { text } = await waitForWarning();
+    expect([text, ...node.status().problems].join()).not.toContain("--init");
   });
 
   test("is told why it cannot join", async () => {

@@ -69,7 +69,7 @@ export class SampleProject {
 
   /** Returns the output of a `tsoracle` command, which must succeed. */
   async command(line: string): Promise<string> {
-    return readOutput(await this.#runCommand(line));
+    return readOutput(await this.runCommand(line));
   }
 
   async serve(line: string, address: string): Promise<Running> {
@@ -84,14 +84,15 @@ export class SampleProject {
     const addresses = (await this.localize(endpoints.join())).split(",");
     const look = async () => {
       for (const { child, stderr } of nodes) assert(!child.exitCode, stderr);
-      const { stdout } = await this.#runCommand(`status --endpoints ${endpoints}`);
+      const { stdout } = await this.runCommand(`status --endpoints ${endpoints}`);
       const [, leader = ""] = /(\S+) +leader +yes/.exec(stdout) ?? [];
       return nodes[addresses.indexOf(leader)];
     };
     return until("a leader serves", look, 250);
   }
 
-  async #runCommand(line: string): Promise<Ended> {
+  /** Runs a `tsoracle` command, which may fail. */
+  async runCommand(line: string): Promise<Ended> {
     return runInProcess((await this.localize(line)).split(" "), { cwd: this.directory });
   }
 }

@@ -18,6 +18,10 @@ export class Watched<T> {
     return this.#value;
   }
 
+  get isEnded(): boolean {
+    return this.#ended !== undefined;
+  }
+
   set(value: T): void {
     invariant(this.#ended === undefined, "no value is set after the end");
     this.#value = value;

@@ -86,6 +86,11 @@ const STALL_WARNING_MS = 10_000;
 /** The followers have this multiple of the duration of a pause to apply its entries (rule E7). */
 const FOLLOWER_SLOWNESS_MAX = 4;
 
+interface Wait {
+  readonly isMet: () => boolean;
+  readonly resolve: (isMet: boolean) => void;
+}
+
 export class Runtime {
   readonly turn: Turn;
   /** Keeps the inputs of the latest turns. */
@@ -103,6 +108,8 @@ export class Runtime {
     RequestNumber,
     (failure: TransferFailure | "closed" | undefined) => void
   >();
+  /** The callers of `#waitUntil` that are waiting. */
+  readonly #waits = new Set<Wait>();
   readonly #stallWarnings = new LogLimiter(STALL_WARNING_MS);
   #stopTicking: () => void = () => undefined;
   /** The number of the latest request. */
@@ -273,6 +280,19 @@ export class Runtime {
   }
 
   /**
+   * Refuses further proposals, and keeps running turns until every compound entry has a witness
+   * (`drain.ts`). It runs no turn itself, because a state machine may call `close()` during one.
+   * @returns undefined if there is nothing to wait for.
+   */
+  drain(): Promise<unknown> | undefined {
+    if (this.#isStopped) return undefined;
+    this.turn.beginClosing();
+    if (this.turn.isDrained) return undefined;
+    this.#schedule();
+    return this.#waitUntil(() => this.turn.isDrained);
+  }
+
+  /**
    * Stops running turns and resolves all pending requests. Returns when the write in flight has
    * finished. Safe to call twice.
    */
@@ -289,6 +309,12 @@ export class Runtime {
       this.#reads.set(id, resolve);
       this.put(input(id));
     });
+  }
+
+  /** Checks the condition now and after every turn. @returns false if the node stops first. */
+  #waitUntil(isMet: () => boolean): Promise<boolean> {
+    if (this.#isStopped || isMet()) return Promise.resolve(!this.#isStopped);
+    return new Promise((resolve) => this.#waits.add({ isMet, resolve }));
   }
 
   #nextRequest(): RequestNumber {
@@ -329,6 +355,9 @@ export class Runtime {
       if (!this.#isStopped) this.#finish(this.#apply(() => timers.now() - now > TURN_MS));
     } catch (error) {
       return this.#fail(error); // an invariant was violated, or the state machine threw
+    }
+    for (const wait of this.#waits) {
+      if (wait.isMet() && this.#waits.delete(wait)) wait.resolve(true);
     }
     if (this.turn.hasWork) this.#schedule();
   }
@@ -371,7 +400,10 @@ export class Runtime {
         "a snapshot was installed",
       );
     }
-    if (capture !== undefined) this.#parts.snapshots.capture(capture);
+    if (capture !== undefined) {
+      const mayFinish = (): boolean => this.turn.mayFinishSnapshot(capture.slot);
+      this.#parts.snapshots.capture(capture, () => this.#waitUntil(mayFinish));
+    }
     for (const work of snapshots) this.#parts.snapshots.carryOut(work);
     if (load !== undefined) void this.#load(load);
     for (const { id, outcome } of settled) this.#settle(id, outcome);
@@ -489,6 +521,8 @@ export class Runtime {
     for (const id of [...this.#reads.keys()]) this.#answer({ id, ok: false, reason: "closed" });
     for (const id of [...this.#transfers.keys()]) this.#endTransfer(id, "closed");
     for (const id of [...this.#changes.keys()]) this.#endChange(id, { type: "unknown" });
+    for (const { resolve } of this.#waits) resolve(false);
+    this.#waits.clear();
     this.#isStopped = true;
   }
 

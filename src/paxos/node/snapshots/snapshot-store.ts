@@ -120,16 +120,19 @@ export class SnapshotStore {
     return this.#parts.storage.snapshots().findLast((meta) => meta.slot < slot);
   }
 
-  /** Must not be called again before `snapshot-made` or `snapshot-skipped` has been reported. */
-  capture(capture: Capture): void {
-    this.#capturing = this.#capture(capture).catch((error: unknown) => this.#fail(error));
+  /**
+   * Must not be called again before `snapshot-made` or `snapshot-skipped` has been reported.
+   * @param confirm see `SnapshotWriter.write`.
+   */
+  capture(capture: Capture, confirm: () => Promise<boolean>): void {
+    this.#capturing = this.#capture(capture, confirm).catch((error: unknown) => this.#fail(error));
   }
 
-  async #capture(capture: Capture): Promise<void> {
+  async #capture(capture: Capture, confirm: () => Promise<boolean>): Promise<void> {
     const { logger, failures } = this.#parts;
     const began = this.#parts.timers.now();
     try {
-      const meta = await this.#writer.write(capture);
+      const meta = await this.#writer.write(capture, confirm);
       if (meta === undefined) {
         if (!this.#isStopped) this.#counts.failed += 1; // the disk has no room
         return this.#report({ type: "snapshot-skipped", isTight: true });

@@ -1,0 +1,88 @@
+/**
+ * The encoding of a witness, which is the entry in which a leader records its verdicts on compound
+ * entries.
+ *
+ * A witness has exactly two parts, both for the oracle's channel. No release applies an entry whose
+ * last part shares a channel with another, and no release warns of one. Releases without witnesses
+ * therefore skip it, and no entry that has ever had an effect is mistaken for one.
+ */
+
+import { encodeUtf8 } from "../lib/base/encoding/bytes.ts";
+import { createCodec, list, record, refined, union, whole } from "../lib/base/encoding/shape.ts";
+import { OracleError } from "../lib/base/errors.ts";
+import { frameCodec, PARTS_MAX, type Part } from "./frame.ts";
+
+/** What became of the compound entry at `slot`. */
+export type Verdict =
+  /** `numbers` is the result of `hashNumbers`. */
+  | { readonly type: "accepted"; readonly slot: number; readonly numbers: number }
+  /** `part` is the index of the part that was refused. */
+  | { readonly type: "refused"; readonly slot: number; readonly part: number };
+
+/** The maximum number of verdicts in one witness. */
+export const VERDICTS_MAX = 4_096;
+
+/** Offline tools of every release have this channel, so they do not list it as an unknown machine. */
+const ORACLE_CHANNEL = "oracle";
+const MARKER = encodeUtf8("witness");
+const HASH_MAX = 0xffff_ffff;
+/** Upper bounds on the size of a witness without verdicts, and on that of a verdict. */
+const FRAME_BYTES = 48;
+const VERDICT_BYTES = 17;
+
+const verdict = union<Verdict, "type">("type", {
+  accepted: [1, record({ slot: whole(), numbers: whole(HASH_MAX) })],
+  refused: [2, record({ slot: whole(), part: whole(PARTS_MAX - 1) })],
+});
+
+export const verdictsCodec = createCodec(
+  "a witness",
+  1,
+  refined(list(verdict, VERDICTS_MAX), (verdicts) =>
+    verdicts.every(({ slot }, index) => slot > (verdicts[index - 1]?.slot ?? 0))
+      ? undefined
+      : "its slots do not increase",
+  ),
+);
+
+export function encodeWitness(verdicts: readonly Verdict[]): Uint8Array {
+  const commands = [MARKER, verdictsCodec.encode(verdicts)];
+  return frameCodec.encode(commands.map((command) => ({ channel: ORACLE_CHANNEL, command })));
+}
+
+/** Returns how many verdicts fit into a witness of `bytes` bytes, but at least one. */
+export function countVerdictsWithin(bytes: number): number {
+  const count = Math.floor((bytes - FRAME_BYTES) / VERDICT_BYTES);
+  return Math.min(Math.max(count, 1), VERDICTS_MAX);
+}
+
+/**
+ * Returns the verdicts of an entry, or undefined if it is not a witness that this release can read.
+ * A witness in a later format is skipped, as releases without witnesses skip this one.
+ */
+export function decodeWitness(parts: readonly Part[]): readonly Verdict[] | undefined {
+  const [marker, body] = parts;
+  if (parts.length !== 2 || marker?.channel !== ORACLE_CHANNEL) return undefined;
+  if (body?.channel !== ORACLE_CHANNEL || Buffer.compare(marker.command, MARKER) !== 0) {
+    return undefined;
+  }
+  try {
+    return verdictsCodec.decode(body.command);
+  } catch (error) {
+    if (error instanceof OracleError) return undefined;
+    throw error;
+  }
+}
+
+/**
+ * Returns the 32-bit FNV-1a hash of the oracle's results in an accepted entry. The other machines'
+ * results are left out, because a new release of an application may change them.
+ */
+export function hashNumbers(parts: readonly Part[], results: readonly Uint8Array[]): number {
+  let hash = 0x811c_9dc5;
+  for (const [index, result] of results.entries()) {
+    if (parts[index]?.channel !== ORACLE_CHANNEL) continue;
+    for (const byte of result) hash = Math.imul(hash ^ byte, 0x0100_0193);
+  }
+  return hash >>> 0;
+}

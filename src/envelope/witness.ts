@@ -7,7 +7,7 @@
  * therefore skip it, and no entry that has ever had an effect is mistaken for one.
  */
 
-import { encodeUtf8 } from "../lib/base/encoding/bytes.ts";
+import { encodeUtf8, sameBytes } from "../lib/base/encoding/bytes.ts";
 import { createCodec, list, record, refined, union, whole } from "../lib/base/encoding/shape.ts";
 import { OracleError } from "../lib/base/errors.ts";
 import { frameCodec, PARTS_MAX, type Part } from "./frame.ts";
@@ -63,9 +63,7 @@ export function countVerdictsWithin(bytes: number): number {
 export function decodeWitness(parts: readonly Part[]): readonly Verdict[] | undefined {
   const [marker, body] = parts;
   if (parts.length !== 2 || marker?.channel !== ORACLE_CHANNEL) return undefined;
-  if (body?.channel !== ORACLE_CHANNEL || Buffer.compare(marker.command, MARKER) !== 0) {
-    return undefined;
-  }
+  if (body?.channel !== ORACLE_CHANNEL || !sameBytes(marker.command, MARKER)) return undefined;
   try {
     return verdictsCodec.decode(body.command);
   } catch (error) {

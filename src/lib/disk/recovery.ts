@@ -3,7 +3,9 @@
  * modifying it. A torn frame at the end is discarded, because it was never acknowledged. Any other
  * inconsistency is reported as damage, because an acknowledged frame may have been lost.
  */
+
 import { join } from "node:path";
+import { sameBytes } from "../base/encoding/bytes.ts";
 import { OracleError } from "../base/errors.ts";
 import { invariant } from "../base/invariant.ts";
 import { type Disk, LOCK_NAME, listIfExists } from "./disk.ts";
@@ -306,8 +308,4 @@ export const KEEP_FILES =
 /** Creates an error that reports the file, the offset and the damage. */
 export function damaged(path: string, offset: number, what: string): OracleError {
   return new OracleError("TSO_STORAGE", `${path} at byte ${offset}: ${what}`);
-}
-
-function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
-  return a.length === b.length && a.every((byte, index) => byte === b[index]);
 }

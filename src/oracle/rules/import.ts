@@ -1,4 +1,5 @@
 /** Imports the state of another oracle. */
+import { sameBytes } from "../../lib/base/encoding/bytes.ts";
 import { OracleError } from "../../lib/base/errors.ts";
 import type { ClaimChange } from "./claims/claim.ts";
 import { differingLimit, higherLimits } from "./limits.ts";
@@ -186,10 +187,6 @@ function isSameState(a: Lease, b: Lease): boolean {
   return (
     a.bound === b.bound && a.expiresAtMs === b.expiresAtMs && a.supersededBy === b.supersededBy
   );
-}
-
-function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
-  return a.length === b.length && a.every((byte, at) => byte === b[at]);
 }
 
 function incompatible(reason: string): OracleError {

@@ -10,7 +10,7 @@ export class Ledger implements StateMachine {
 
   /**
    * Returns `undefined` to accept the entry, or the reason for refusing it. A restart checks old
-   * entries again, so adding, editing or removing a rule after deployment renumbers invoices.
+   * entries again, so never add, edit or remove a rule after deployment.
    */
   check(command: Uint8Array, at: AppliedAt): Uint8Array | undefined {
     const { type, orderId, cents } = decode(command);

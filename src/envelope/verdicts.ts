@@ -31,6 +31,8 @@ interface OwnVerdict {
   readonly verdict: Verdict;
   /** The channels of the entry's parts. */
   readonly channels: readonly string[];
+  /** Why this node has skipped the entry, if a machine lacks a method for it. */
+  readonly skipReason: string | undefined;
 }
 
 export class VerdictComparer implements Verdicts {
@@ -66,7 +68,13 @@ export class VerdictComparer implements Verdicts {
   add(slot: Slot, parts: readonly Part[], outcome: EntryOutcome): void {
     if (this.#unconfirmed.length >= UNCONFIRMED_MAX) this.#abandon(UNCONFIRMED_MAX / 2);
     const channels = parts.map(({ channel }) => channel);
-    this.#unconfirmed.push({ slot, verdict: toVerdict(slot, parts, outcome), channels });
+    const skipReason = outcome.type === "malformed" ? outcome.detail : undefined;
+    this.#unconfirmed.push({
+      slot,
+      verdict: toVerdict(slot, parts, outcome),
+      channels,
+      skipReason,
+    });
   }
 
   createWitness(after: number, maxBytes: number): Witness {
@@ -165,7 +173,11 @@ function toVerdict(slot: Slot, parts: readonly Part[], outcome: EntryOutcome): V
 }
 
 /** Describes an entry that one side has accepted, and names the machine that refused it. */
-function describeDifference({ slot, verdict, channels }: OwnVerdict, leaders: Verdict): string {
+function describeDifference(own: OwnVerdict, leaders: Verdict): string {
+  const { slot, verdict, channels, skipReason } = own;
+  if (skipReason !== undefined) {
+    return `this node skips entry ${slot} (${skipReason}), but the leader that answered it accepted it`;
+  }
   if (verdict.type === "refused") {
     return `${channels[verdict.part]} refuses entry ${slot}, but accepted it on the leader that answered it`;
   }

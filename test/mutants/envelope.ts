@@ -61,8 +61,8 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: ENVELOPE,
-        find: "    const [only] = parts;\n",
-        replace: `    const [only] = parts;
+        find: "    const last = parts.at(-1);\n",
+        replace: `    const last = parts.at(-1);
     if (parts.some(({ channel }) => !this.#machines.has(channel))) return malformed("a channel is not known");
 `,
       },

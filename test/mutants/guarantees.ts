@@ -43,6 +43,7 @@ export const GUARANTEES = {
   "internal-waits": "Internal waits have deadlines",
   replay: "An invariant violation can be replayed",
   "atomic-entry": "A number and its record are stored atomically",
+  witness: "A node that decides an entry differently stops",
   "one-snapshot": "One snapshot covers all state machines",
   "channel-queues": "Each channel has its own queue",
   "new-channel": "A channel can be added in a rolling upgrade",

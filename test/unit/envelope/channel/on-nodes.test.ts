@@ -93,6 +93,10 @@ test("a number is taken if and only if the record with it exists, also on a node
   expect(records).toBe(10 * TALLY_MAX);
   expect(machines.get(leaderId())?.oracle.state.sequence("record")?.next).toBe(BigInt(records));
 
+  // A follower finishes a snapshot only after the witness of its entries.
+  await world.until("the others have compacted their logs", () =>
+    world.ids.every((id) => id === away || world.running(id).node.status().compactedThrough),
+  );
   await start(away);
   await world.until("all are alike", () =>
     world.ids.every((id) => stateOf(id) === stateOf(leaderId())),
@@ -129,7 +133,7 @@ test("a mistyped channel name is refused without effect", async () => {
   expect(await app.propose(encodeUtf8("a1"))).toMatchObject({ type: "applied" });
 });
 
-test("a member whose machine has no check reports the compound entry that it skips", async () => {
+test("a member whose machine has no check stops at the witness of the entry that it has skipped", async () => {
   for (const id of world.ids) await start(id);
   const app = await lead();
   const older = world.ids.find((id) => id !== leaderId()) ?? 0;
@@ -138,11 +142,13 @@ test("a member whose machine has no check reports the compound entry that it ski
   await world.start(older, { machine: envelope({ oracle: new OracleMachine(), app: unchecked }) });
   const number = { channel: "oracle", command: takeBlocks({ key: "record", count: 1 }) };
   expect(await app.proposeTogether([number], encodeUtf8("a1"))).toMatchObject({ type: "applied" });
-  for (const id of world.ids) {
+  await expect(world.expectFailure(world.running(older).node)).rejects.toThrow(
+    /^TSO_WRONG_FORMAT: this node skips entry \d+ \(app has no check/,
+  );
+  for (const id of world.ids.filter((each) => each !== older)) {
     const { node } = world.running(id);
     await node.barrier();
-    const reported = id === older ? [expect.stringContaining("app has no check")] : [];
-    expect(node.status().problems).toEqual(reported);
+    expect(node.status().problems).toEqual([]);
   }
 });
 

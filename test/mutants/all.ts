@@ -30,6 +30,7 @@ import { STORE_MUTANTS } from "./stores.ts";
 import { TEST_KIT_MUTANTS } from "./test-kit.ts";
 import { TIMING_MUTANTS } from "./timing.ts";
 import { TURN_MUTANTS } from "./turns.ts";
+import { WITNESS_MUTANTS } from "./witness.ts";
 
 /** The mutants, by the name of their file. */
 export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
@@ -41,6 +42,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   node: NODE_MUTANTS,
   oracle: ORACLE_MUTANTS,
   envelope: ENVELOPE_MUTANTS,
+  witness: WITNESS_MUTANTS,
   stack: STACK_MUTANTS,
   failover: FAILOVER_MUTANTS,
   reuse: REUSE_MUTANTS,

@@ -19,7 +19,7 @@ import { StalledLanes } from "./lanes.ts";
 import type { RestorableMachine } from "./machine.ts";
 import { type Arrivals, Network, type NetworkSettings } from "./network.ts";
 import type { ClusterObserver } from "./observed.ts";
-import { SimulatedProcess } from "./process.ts";
+import { SimulatedProcess, type StartingProcess } from "./process.ts";
 import type { CatchUpTraffic } from "./safety/traffic.ts";
 import { type ClusterSettings, diskOf } from "./settings.ts";
 import type { SnapshotStep } from "./snapshots.ts";
@@ -50,7 +50,7 @@ export function lacksState({ disk, process }: SimulatedNode): boolean {
 /** Callbacks into the code that uses the nodes and injects faults. */
 export interface ClusterHandlers {
   /** Creates an empty machine for a starting process. */
-  machine(): RestorableMachine;
+  machine(process: StartingProcess): RestorableMachine;
   started(process: SimulatedProcess): void;
   /** Called when a paused process resumes, before it reads what arrived during the pause. */
   resumed(process: SimulatedProcess): void;
@@ -76,7 +76,15 @@ export class Cluster {
   readonly network: Network;
   readonly lanes: StalledLanes;
   readonly hash = new TraceHash();
-  readonly counts = { events: 0, turns: 0, leaderships: 0, campaigns: 0, refused: 0, starts: 0 };
+  readonly counts = {
+    events: 0,
+    turns: 0,
+    leaderships: 0,
+    campaigns: 0,
+    refused: 0,
+    starts: 0,
+    snapshotWaits: 0,
+  };
   readonly #queue = new EventQueue<ClusterEvent>();
   readonly #prng: Prng;
   readonly #observers: readonly ClusterObserver[];
@@ -377,7 +385,7 @@ export class Cluster {
     return new SimulatedProcess({
       node: id,
       index,
-      machine: this.#handlers.machine(),
+      machine: this.#handlers.machine({ index, boot: disk.boot + (how === "started" ? 1 : 0) }),
       disk,
       nonce,
       options: this.options,
@@ -466,6 +474,11 @@ export class Cluster {
     }
     if (actions.capture !== undefined) {
       this.#scheduleSnapshotStep(process, process.snapshots.captured(actions.capture));
+    }
+    const confirmed = process.snapshots.takeConfirmed();
+    if (confirmed !== undefined) {
+      this.counts.snapshotWaits += 1;
+      this.#scheduleSnapshotStep(process, confirmed);
     }
     for (const step of actions.snapshots) this.#scheduleSnapshotStep(process, step);
     for (const facts of actions.serve) {

@@ -65,6 +65,8 @@ export interface ClusterObserver {
   written(process: ObservedProcess): void;
   /** The machine is about to apply a command. */
   applied(process: ObservedProcess, at: Slot, payload: Uint8Array): void;
+  /** A turn is about to propose this witness, which no application has requested. @internal */
+  witnessed?(process: ObservedProcess, payload: Uint8Array): void;
   /** A read or a confirmation was requested from this process. */
   asked(process: ObservedProcess, id: RequestNumber, kind: "read" | "confirm"): void;
   stopped(process: ObservedProcess): void;

@@ -5,7 +5,7 @@
 import type { Epoch } from "../../lib/base/epoch.ts";
 import type { NodeId } from "../../lib/base/ids.ts";
 import { createPrng, type Prng } from "../../lib/base/prng.ts";
-import type { StateMachine } from "../../log.ts";
+import type { StateMachine, Verdicts } from "../../log.ts";
 import type { PaxosMessage } from "../../paxos/core/model/messages.ts";
 import type { CoreOptions } from "../../paxos/core/model/options.ts";
 import { KnownProcesses } from "../../paxos/transport/known-processes.ts";
@@ -49,6 +49,9 @@ const MISSED_TICKS_MAX = 2;
 
 /** Identifies a process without keeping it in memory. */
 export type ProcessName = Pick<SimulatedProcess, "node" | "index" | "storageId" | "boot">;
+
+/** What is known about a process before it exists. */
+export type StartingProcess = Pick<SimulatedProcess, "index" | "boot">;
 
 export class SimulatedProcess implements ObservedProcess {
   readonly node: NodeId;
@@ -103,7 +106,9 @@ export class SimulatedProcess implements ObservedProcess {
     const { snapshot } = recovered;
     const bytes = snapshot && disk.snapshotBytes(snapshot.id);
     if (bytes !== undefined) machine.prepare(bytes).install();
-    this.snapshots = new SimulatedSnapshots(disk, machine, createPrng(nonce));
+    this.snapshots = new SimulatedSnapshots(disk, machine, createPrng(nonce), (at) =>
+      this.turn.mayFinishSnapshot(at),
+    );
     const observed: StateMachine = {
       apply: (command, at) => {
         for (const observer of observers) observer.applied(this, at.slot, command);
@@ -112,6 +117,13 @@ export class SimulatedProcess implements ObservedProcess {
       capture: () => machine.capture(),
       stage: () => machine.stage(),
     };
+    const verdicts = machine.recordVerdicts?.();
+    if (verdicts !== undefined) {
+      observed.recordVerdicts = () =>
+        observeWitnesses(verdicts, (entry) => {
+          for (const observer of observers) observer.witnessed?.(this, entry);
+        });
+    }
     this.turn = new Turn({
       recovered,
       options,
@@ -169,3 +181,14 @@ export class SimulatedProcess implements ObservedProcess {
 }
 
 const TICK: TurnInput = { type: "tick" };
+
+/** Makes `verdicts` report each witness that it creates. */
+function observeWitnesses(verdicts: Verdicts, onWitness: (entry: Uint8Array) => void): Verdicts {
+  const createWitness = verdicts.createWitness.bind(verdicts);
+  verdicts.createWitness = (...parameters) => {
+    const witness = createWitness(...parameters);
+    onWitness(witness.entry);
+    return witness;
+  };
+  return verdicts;
+}

@@ -4,6 +4,7 @@
  * Finished snapshots are on the disk and survive a crash, but staged ones do not.
  */
 import { createHash } from "node:crypto";
+import type { Slot } from "../../lib/base/ids.ts";
 import type { Prng } from "../../lib/base/prng.ts";
 import type { SnapshotMeta } from "../../paxos/core/model/snapshot.ts";
 import type { Capture, TurnInput } from "../../paxos/turn/actions.ts";
@@ -18,10 +19,18 @@ export type SnapshotStep =
    * A captured snapshot is read and written to the disk. Entries were applied since its capture.
    */
   | { readonly type: "written"; readonly id: string; readonly capture: Capture }
+  /** A written snapshot has waited for its witness, and now becomes durable. */
+  | ConfirmedStep
   /** The node is notified that its snapshot is durable. */
   | { readonly type: "made"; readonly meta: SnapshotMeta }
   /** A received snapshot is durable, and the machine restores it alongside its current state. */
   | { readonly type: "restore"; readonly meta: SnapshotMeta };
+
+interface ConfirmedStep {
+  readonly type: "confirmed";
+  readonly meta: SnapshotMeta;
+  readonly bytes: Uint8Array;
+}
 
 /** The result of a step: an immediate input for the node, or a later step. */
 export interface StepResult {
@@ -38,14 +47,36 @@ export class SimulatedSnapshots {
   readonly #disk: SnapshotDisk;
   readonly #machine: RestorableMachine;
   readonly #random: Prng;
+  readonly #mayFinish: (at: Slot) => boolean;
+  /** The next step of a snapshot that waits for its witness. A crash discards that snapshot. */
+  #waiting: ConfirmedStep | undefined;
   #staged: { readonly id: string; readonly chunks: Uint8Array[] } | undefined;
   /** The virtual time at which the last scheduled step is done. */
   busyUntil = 0;
 
-  constructor(disk: SnapshotDisk, machine: RestorableMachine, random: Prng) {
+  /** @param mayFinish see `Turn.mayFinishSnapshot` */
+  constructor(
+    disk: SnapshotDisk,
+    machine: RestorableMachine,
+    random: Prng,
+    mayFinish = (_at: Slot): boolean => true,
+  ) {
     this.#disk = disk;
     this.#machine = machine;
     this.#random = random;
+    this.#mayFinish = mayFinish;
+  }
+
+  get isWaiting(): boolean {
+    return this.#waiting !== undefined;
+  }
+
+  /** Returns the next step of a snapshot whose wait has ended. Call this after every turn. */
+  takeConfirmed(): SnapshotStep | undefined {
+    const step = this.#waiting;
+    if (step === undefined || !this.#mayFinish(step.meta.slot)) return undefined;
+    this.#waiting = undefined;
+    return step;
   }
 
   /** The first step for a snapshot that a turn has captured. */
@@ -66,9 +97,14 @@ export class SimulatedSnapshots {
         const bytes = Buffer.concat([...(view.chunks() as Iterable<Uint8Array>)]);
         view.release();
         const meta = { id: step.id, ...point, bytes: bytes.length, sha256: sha256(bytes) };
-        this.#disk.addSnapshot(meta, bytes);
-        return { next: { type: "made", meta } };
+        const confirmed = { type: "confirmed", meta, bytes } as const;
+        if (this.#mayFinish(meta.slot)) return this.carryOut(confirmed);
+        this.#waiting = confirmed;
+        return {};
       }
+      case "confirmed":
+        this.#disk.addSnapshot(step.meta, step.bytes);
+        return { next: { type: "made", meta: step.meta } };
       case "made":
         return { input: { type: "snapshot-made", meta: step.meta } };
       case "stage":

@@ -16,7 +16,7 @@ import type { Settled, Answered as TurnAnswered } from "../../paxos/turn/actions
 import type { ServerClaimOptions } from "../../server/shared/options.ts";
 import type { Cluster } from "../cluster/cluster.ts";
 import { drawBetween } from "../cluster/network.ts";
-import type { ProcessName, SimulatedProcess } from "../cluster/process.ts";
+import type { ProcessName, SimulatedProcess, StartingProcess } from "../cluster/process.ts";
 import type { VirtualTasks } from "../cluster/virtual-tasks.ts";
 import type { RequestWatcher } from "../cluster/workload.ts";
 import type { CallResult } from "../oracle-callers.ts";
@@ -75,6 +75,10 @@ export class Hosts {
 
   get openRequests(): number {
     return [...this.#hosts.values()].reduce((sum, { log }) => sum + log.open, this.#open);
+  }
+
+  runsOldRelease(process: StartingProcess): boolean {
+    return this.#releases.isOld(process);
   }
 
   started(process: SimulatedProcess): void {
@@ -201,9 +205,9 @@ export class Hosts {
 }
 
 // The releases that simulated processes run. A node's first processes may run an old release, which
-// reads only format 1 and would stop at any other. The next process runs a release that lacks up to
-// three of the newest formats. A node learns its peers' formats from their messages, and evaluates
-// them with the production code.
+// has no witnesses, reads only format 1 and would stop at any other. The next process runs a release
+// that lacks up to three of the newest formats. A node learns its peers' formats from their messages,
+// and evaluates them with the production code.
 
 type Identity = Pick<PeerIdentity, "node" | "storageId" | "boot" | "channels" | "formats">;
 
@@ -215,7 +219,7 @@ export class Releases {
     this.#oldBoots = oldBoots;
   }
 
-  isOld({ index, boot }: ProcessName): boolean {
+  isOld({ index, boot }: StartingProcess): boolean {
     return boot <= (this.#oldBoots[index] ?? 0);
   }
 

@@ -12,7 +12,7 @@ import { isNotLeader, type Refused } from "../../server/shared/answer.ts";
 import type { Cluster } from "../cluster/cluster.ts";
 import { drawBetween } from "../cluster/network.ts";
 import { Violation } from "../cluster/observed.ts";
-import type { SimulatedProcess } from "../cluster/process.ts";
+import type { SimulatedProcess, StartingProcess } from "../cluster/process.ts";
 import type { ClusterUsers } from "../cluster/run.ts";
 import { VirtualTasks } from "../cluster/virtual-tasks.ts";
 import type { RequestWatcher } from "../cluster/workload.ts";
@@ -33,6 +33,7 @@ import { type LedgerCommand, ledgerCommandCodec } from "./ledger.ts";
 import { formatState, MachineChecker, StackMachine } from "./machine.ts";
 import { Orders } from "./orders.ts";
 import { SessionClients } from "./session-clients.ts";
+import { WitnessChecker } from "./witnesses.ts";
 
 export interface StackSettings extends HostsSettings {
   /** The probability that a request goes to a random node instead of the latest leader. */
@@ -62,6 +63,7 @@ export class StackUsers implements ClusterUsers {
   readonly #settings: StackSettings;
   readonly #hosts: Hosts;
   readonly #machines = new MachineChecker();
+  readonly #witnesses = new WitnessChecker();
   /** The highest slot that any node has applied, and the oracle's recorded clock there. */
   #applied = { through: 0, clockMs: 0 };
   readonly #leaseClock: LeaseClockRecord;
@@ -121,8 +123,13 @@ export class StackUsers implements ClusterUsers {
     return this.#orders.counts;
   }
 
-  machine(): StackMachine {
-    return new StackMachine((...applied) => this.#onApplied(...applied));
+  get witnesses(): { readonly applied: number; readonly snapshotWaits: number } {
+    return { applied: this.#witnesses.count, snapshotWaits: this.#cluster.counts.snapshotWaits };
+  }
+
+  machine(process: StartingProcess): StackMachine {
+    const release = this.#hosts.runsOldRelease(process) ? "old" : "new";
+    return new StackMachine(release, (...applied) => this.#onApplied(...applied));
   }
 
   /** An application may expose what its node has applied, so later responses must reflect it. */
@@ -131,6 +138,7 @@ export class StackUsers implements ClusterUsers {
     if (at <= this.#applied.through) return;
     const { state } = machine.oracle;
     this.#applied = { through: at, clockMs: state.clock };
+    this.#witnesses.applied(at, applied);
     this.#leaseClock.applied(applied, state);
     if (
       this.#limits !== undefined &&
@@ -201,7 +209,8 @@ export class StackUsers implements ClusterUsers {
     return this.#hosts.openRequests;
   }
 
-  agree([first, ...others]: readonly SimulatedProcess[]): boolean {
+  agree(processes: readonly SimulatedProcess[]): boolean {
+    const [first, ...others] = processes;
     if (first === undefined) return false;
     const state = formatState(this.#hosts.of(first).machine);
     for (const process of others) {
@@ -217,7 +226,7 @@ export class StackUsers implements ClusterUsers {
         );
       }
     }
-    return true;
+    return !processes.some((process) => this.#witnesses.isPendingAt(process));
   }
 
   takeWake(): boolean {

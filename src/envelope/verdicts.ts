@@ -24,7 +24,8 @@ import {
  */
 export const UNCONFIRMED_MAX = 262_144;
 
-const GUIDE = "docs/guides/state-machine.md#a-node-decides-an-entry-differently";
+/** Every error about a different verdict refers to this section, by which the test kit knows it. */
+export const GUIDE = "docs/guides/state-machine.md#a-node-decides-an-entry-differently";
 
 interface OwnVerdict {
   readonly slot: Slot;

@@ -27,3 +27,13 @@ test.each([
 ])("%s is found", async (_, find, replace) => {
   expect(await runEdited(find, replace)).toMatch(/Property failed after.*AssertionError/s);
 });
+
+test.each([
+  ["draws a random number", "cents <= 0", "Math.random() < 0.5"],
+  ["reads the clock", "cents <= 0", "process.hrtime.bigint() % 7n < 3n"],
+  ["is reused", "() => new Ledger();", "((ledger) => () => ledger)(new Ledger());"],
+])("a ledger that %s is blamed", async (_, find, replace) => {
+  expect(await runEdited(find, replace)).toMatch(
+    /Property failed after.*a bug in your state machine.*machine (accepts|refuses) entry \d+/s,
+  );
+});

@@ -23,6 +23,7 @@ import { createOracleMethods } from "../../server/rpc/oracle-methods.ts";
 import type { ArmedFailures } from "../failpoints/arm.ts";
 import { FailurePlan, parseFailures, type ScheduledFailure } from "../failpoints/schedule.ts";
 import { FaultyDisk } from "../faulty-disk.ts";
+import { describeMachineBug } from "../machine-bugs.ts";
 import { ClientWire, type ListeningNode, toCaller } from "./client-wire.ts";
 import { ProcessFailures } from "./failures.ts";
 import { extendTimers, IdleTimers, WALL_MS } from "./idle-timers.ts";
@@ -75,6 +76,11 @@ export type FailurePlace = "leader" | "others" | "client" | number;
 
 /** The timeout of `until`, in virtual time. */
 const UNTIL_MS = 120_000;
+/**
+ * Its timeout once a node has decided an entry differently from its leader. This leaves time for an
+ * election, so that a test can provoke that stop and then recover from it.
+ */
+const UNTIL_AFTER_BUG_MS = 10_000;
 /**
  * A flush usually takes longer than a message, so an entry may be decided before the leader has
  * flushed it.
@@ -233,8 +239,9 @@ export abstract class SimulatedCluster<Node> {
   node(id: number): Node {
     this.#checkNotAbandoned();
     const running = this.#running.get(id);
-    if (running === undefined) throw new TypeError(`node ${id} is not running`);
-    return running.node;
+    if (running !== undefined) return running.node;
+    const bug = describeMachineBug(this.faults.filter((fault) => fault.startsWith(`node ${id} `)));
+    throw new TypeError(`node ${id} is not running${bug === undefined ? "" : `: ${bug}`}`);
   }
 
   isRunning(id: number): boolean {
@@ -477,17 +484,21 @@ export abstract class SimulatedCluster<Node> {
    * Polls `look` until it returns something other than `undefined` or `false`, and returns that
    * value.
    * @param what describes the condition in the error message
-   * @throws Error after two minutes of virtual time, not counting skipped time
+   * @throws Error after two minutes of virtual time, not counting skipped time, or after ten seconds
+   * if `faults` shows that a machine has decided a compound entry differently on two nodes
    */
   async until<T>(
     what: string,
     look: () => T | undefined | false | Promise<T | undefined | false>,
   ): Promise<T> {
-    const endsAt = this.now - this.#skippedMs + UNTIL_MS;
+    const beganAt = this.now - this.#skippedMs;
     for (;;) {
       const found = await look();
       if (found !== undefined && found !== false) return found;
-      if (this.now - this.#skippedMs > endsAt) {
+      const waitedMs = this.now - this.#skippedMs - beganAt;
+      const bug = waitedMs > UNTIL_AFTER_BUG_MS ? describeMachineBug(this.faults) : undefined;
+      if (bug !== undefined) throw new Error(bug);
+      if (waitedMs > UNTIL_MS) {
         throw new Error(
           `timed out after ${UNTIL_MS / 1_000} s waiting until: ${what}${this.faults.map((fault) => `\n${fault}`).join("")}`,
         );
@@ -501,10 +512,16 @@ export abstract class SimulatedCluster<Node> {
     return this.faults.splice(0).filter((fault) => !this.#injectedFaults.has(fault));
   }
 
-  /** Stops all nodes and clients. */
+  /**
+   * Stops all nodes and clients.
+   * @throws Error if `faults` shows that a machine has decided a compound entry differently on two
+   * nodes. A test that expects this must empty `faults`.
+   */
   async end(): Promise<void> {
     if (this.#phase === "abandoned") return;
     await this.#stop();
+    const bug = describeMachineBug(this.faults);
+    if (bug !== undefined) throw new Error(bug);
     const unexpected = strictness.failsOnExit ? this.takeUnexpectedFaults() : [];
     if (unexpected.length > 0) {
       throw new Error(
@@ -609,6 +626,18 @@ export abstract class SimulatedCluster<Node> {
     this.#ending.add(process);
     // A process that is shutting down still answers requests until it exits.
     this.#timers.after(EXIT_MS, () => this.#end(id, process, (disk) => disk.kill()));
+    if (describeMachineBug([fault]) !== undefined) {
+      this.#timers.after(UNTIL_AFTER_BUG_MS, () => this.#killIfStuck());
+    }
+  }
+
+  /**
+   * A leader whose followers have stopped never settles its proposals, so a test that awaits one
+   * would hang instead of reporting the bug in its machine.
+   */
+  #killIfStuck(): void {
+    if (this.leader !== undefined || describeMachineBug(this.faults) === undefined) return;
+    for (const id of this.ids) this.kill(id);
   }
 
   #restoreLinks(id: number): void {

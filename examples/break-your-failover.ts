@@ -139,6 +139,8 @@ async function runCase(seed: number, rounds: Generated<typeof anyRound>[]): Prom
         answers.set(id, await send(cluster, id, request));
       });
       await Promise.all(calls);
+      // Nodes compare their verdicts with the leader's, and only then finish their snapshots.
+      await cluster.pass(500);
       // A faulty snapshot has no effect until a node starts from it.
       cluster.kill(restarted);
       await checkNodes(cluster, answers);

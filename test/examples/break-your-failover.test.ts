@@ -25,7 +25,9 @@ test.each([
   ["a snapshot that reads the live map", "Array.from(view,", "Array.from(this.invoices,"],
   ["a retry that takes another number", "this.invoices.has(id)", "false"],
 ])("%s is found", async (_, find, replace) => {
-  expect(await runEdited(find, replace)).toMatch(/Property failed after.*AssertionError/s);
+  expect(await runEdited(find, replace)).toMatch(
+    /Property failed after.*(AssertionError|a bug in your state machine)/s,
+  );
 });
 
 test.each([

@@ -5,8 +5,10 @@ const ENVELOPE = "src/envelope/envelope.ts";
 const SNAPSHOT = "src/envelope/snapshot.ts";
 const CHANNEL = "src/envelope/channel.ts";
 const DRIVER = "src/oracle/drivers/log.ts";
+const WITNESSES = "src/paxos/turn/witnesses.ts";
 
 const MODEL = ["test/unit/envelope/envelope.property.test.ts"] as const;
+const VERDICTS = ["test/sim/envelope/verdicts.property.test.ts"] as const;
 const LISTS = ["test/unit/envelope/channel/channel.property.test.ts"] as const;
 const LOG_DRIVER = ["test/unit/oracle/drivers/log-driver.test.ts"] as const;
 
@@ -244,5 +246,46 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: ["test/unit/envelope/envelope.property.test.ts"],
+  },
+  {
+    name: "verdicts: a leader appends no witness",
+    breaks: ["witness"],
+    edits: [
+      {
+        file: WITNESSES,
+        find: "return { payload: entry, epoch: role.epoch };",
+        replace: "return undefined;",
+      },
+    ],
+    tests: VERDICTS,
+  },
+  {
+    name: "verdicts: a witness is not compared",
+    breaks: ["witness"],
+    edits: [
+      { file: "src/envelope/verdicts.ts", find: "this.#compareOne(own, leaders);", replace: "" },
+    ],
+    tests: VERDICTS,
+  },
+  {
+    name: "verdicts: a snapshot does not wait for the witness",
+    breaks: ["witness"],
+    edits: [
+      {
+        file: "src/paxos/node/snapshots/snapshot-writer.ts",
+        find: "!(await confirm()) || ",
+        replace: "",
+      },
+    ],
+    tests: VERDICTS,
+  },
+  {
+    name: "verdicts: a leader witnesses its verdicts on the entries of another epoch",
+    breaks: ["witness"],
+    edits: [
+      { file: WITNESSES, find: "this.#verdicts.abandonThrough(at - 1);", replace: "" },
+      { file: WITNESSES, find: " || role.epoch !== this.#epoch", replace: "" },
+    ],
+    tests: VERDICTS,
   },
 ];

@@ -47,7 +47,7 @@ test.skipIf(isMissing("postgres"))(
   },
 );
 
-describe.each([PREVIOUS_RELEASE, ...nightlyOnly("0.7.0", "0.8.0")] as const)(
+describe.each([PREVIOUS_RELEASE, ...nightlyOnly("0.7.0", "0.8.0", "0.9.0")] as const)(
   "no call fails during an upgrade from %s and its rollback",
   (version) => {
     test.skipIf(isMissing("postgres"))("on PostgreSQL", LIMIT, async () => {

@@ -26,7 +26,7 @@ const PROGRESS = 200;
 const processes = new Processes();
 afterAll(() => processes.end());
 
-test.each([PREVIOUS_RELEASE, ...nightlyOnly("0.7.0", "0.8.0")] as const)(
+test.each([PREVIOUS_RELEASE, ...nightlyOnly("0.7.0", "0.8.0", "0.9.0")] as const)(
   "no call fails during an upgrade from %s and its rollback",
   async (release) => {
     const command = unpackReleasedBuild(processes.directory(), release);

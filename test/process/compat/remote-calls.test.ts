@@ -23,6 +23,7 @@ test.each([
     { name: "0.3.0", release: "0.3.0", rollsBack: false },
     { name: "0.7.0 and its rollback", release: "0.7.0", rollsBack: true },
     { name: "0.8.0 and its rollback", release: "0.8.0", rollsBack: true },
+    { name: "0.9.0 and its rollback", release: "0.9.0", rollsBack: true },
   ),
   { name: `${PREVIOUS_RELEASE} and its rollback`, release: PREVIOUS_RELEASE, rollsBack: true },
 ] as const)(

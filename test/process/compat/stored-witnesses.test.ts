@@ -1,0 +1,102 @@
+/**
+ * Logs with witnesses in their first format: `application` of a single node, and `follower` of one
+ * of three. Each has the orders a, free (refused), small, a again, and b, and was then closed.
+ */
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { afterEach, expect, test } from "vitest";
+import * as present from "../../../src/app/index.ts";
+import { silentLogger } from "../../../src/lib/base/logger.ts";
+import { unpack } from "../../support/disk/unpack.ts";
+import { HandWrittenLedger, proposeOrder } from "../../support/hand-written-ledger.ts";
+import { runInProcess } from "../../support/in-process.ts";
+import {
+  locateModule,
+  runInstead,
+  unpackReleasedBuild,
+} from "../../support/processes/released-build.ts";
+import { Processes } from "../../support/processes/server-process.ts";
+import { until } from "../../support/until.ts";
+
+const locate = (path: string) => fileURLToPath(new URL(`../../${path}`, import.meta.url));
+
+const EDITS = [
+  { name: "tightened", minimumCents: 100, entries: { application: 10, follower: 11 } },
+  { name: "relaxed", minimumCents: 0, entries: { application: 8, follower: 9 } },
+];
+
+const processes = new Processes();
+afterEach(() => processes.end());
+
+test("the log opens with every invoice", async () => {
+  await expectWhole(present, unpackLog("application"));
+});
+
+test.each(EDITS)(
+  "a $name rule is refused, and nothing is lost",
+  async ({ minimumCents, entries }) => {
+    const directory = unpackLog("application");
+    const machines = { books: new HandWrittenLedger(minimumCents) };
+    const run = async () => {
+      const core = { snapshotEntries: 2 };
+      await using node = await present.startNode({
+        directory,
+        machines,
+        core,
+        logger: silentLogger,
+      });
+      await Promise.race([node.done, node.oracle.getTs().catch(() => node.done)]);
+    };
+    await expect(run()).rejects.toMatchObject({
+      code: "TSO_WRONG_FORMAT",
+      message: expect.stringMatching(`books .*entry ${entries.application}\\b`),
+    });
+    await expectWhole(present, directory);
+  },
+);
+
+test.each(EDITS)("recover refuses a $name rule", async ({ minimumCents, entries }) => {
+  const directory = unpackLog("follower");
+  expect(await recover(directory, minimumCents)).toMatchObject({
+    code: 1,
+    stderr: expect.stringMatching(`books .*entry ${entries.follower}\\b`),
+  });
+  expect(await recover(directory, 1)).toMatchObject({ code: 0 });
+});
+
+test("0.10.0 checks and opens the log without a problem", async () => {
+  const command = unpackReleasedBuild(processes.directory(), "0.10.0");
+  const directory = unpackLog("application");
+  const wrapper = runInstead(command);
+  const doctor = await processes.run(["doctor", "--data-dir", directory], { wrapper });
+  expect(doctor).toMatchObject({ code: 0, stderr: "", stdout: expect.stringMatching(/^ok:/m) });
+  await expectWhole(await import(locateModule(command, "app/index.js")), directory);
+});
+
+function unpackLog(name: "application" | "follower"): string {
+  const root = processes.directory();
+  unpack(locate(`fixtures/released/witness-1/${name}.tar.gz`), root);
+  return join(root, name);
+}
+
+async function expectWhole({ startNode }: typeof present, directory: string): Promise<void> {
+  const books = new HandWrittenLedger();
+  await using node = await startNode({ directory, machines: { books }, logger: silentLogger });
+  const order = { id: "next", cents: 500 };
+  await until("the node answers", () => proposeOrder(node.machines.books, order));
+  expect(Object.fromEntries(books.numbers)).toEqual({ a: 0, small: 1, b: 2, next: 3 });
+  expect(node.status().problems).toEqual([]);
+}
+
+function recover(directory: string, minimumCents: number) {
+  const module = join(processes.directory(), "machines.mjs");
+  const source = JSON.stringify(locate("support/hand-written-ledger.ts"));
+  writeFileSync(
+    module,
+    `import { HandWrittenLedger } from ${source};
+    export const machines = { books: new HandWrittenLedger(${minimumCents}) };`,
+  );
+  const flags = ["--nothing-is-missing", "--machines", module];
+  return runInProcess(["recover", "--data-dir", directory, ...flags]);
+}

@@ -14,6 +14,7 @@ import {
 } from "../../support/processes/released-build.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 import { nightlyOnly } from "../../support/seeds.ts";
+import { RollingDeploy } from "./rolling-deploy.ts";
 
 const processes = new Processes();
 afterEach(() => processes.end());
@@ -35,16 +36,16 @@ test.each([
       locateModule(command, "client/index.js")
     );
     const connects = [releasedClient.connect, connect];
-    const { endpoints, nodes, start, open, findLeader, close } = await createExposingCluster(
+    const cluster = await createExposingCluster(
       processes,
       3,
       // Each build then starts from a snapshot that the other has written.
       { core: { snapshotEntries: 20 } },
     );
+    const { endpoints, start, open, close } = cluster;
     onTestFinished(close);
 
-    const builds = [released, released, released];
-    await Promise.all(builds.map((build, index) => start(index, build)));
+    await Promise.all(endpoints.map((_, index) => start(index, released)));
     // These clients know all nodes, and keep calling during each restart.
     const steady = connects.map((each, index) => startCalls(open({}, each), `steady-${index}`));
     // Each of these knows one node, and keeps its session through all stages.
@@ -62,43 +63,11 @@ test.each([
       }
       await Promise.all(steady.map((calls) => calls.progress()));
     };
-    const restart = async (index: number, build: typeof PRESENT) => {
-      expect(await nodes[index]?.stop()).toMatchObject({ code: 0 });
-      builds[index] = build;
-      await start(index, build);
-    };
-    /** A busy machine can cause an election at any time, so the leader is checked after the calls. */
-    const callUnderLeader = async (build: typeof PRESENT) => {
-      for (let attempts = 0; attempts < 10; attempts++) {
-        const leader = await findLeader();
-        if (builds[leader] !== build) {
-          await restart(leader, builds[leader] ?? build);
-          continue;
-        }
-        await callEveryNode();
-        if ((await findLeader()) === leader) return;
-      }
-      expect.fail(`no node of ${build.library} kept the leadership`);
-    };
-    const replaceFollower = async (from: typeof PRESENT, to: typeof PRESENT) => {
-      const leader = await findLeader();
-      await restart(
-        builds.findIndex((build, index) => build === from && index !== leader),
-        to,
-      );
-    };
-    const replaceAll = async (from: typeof PRESENT, to: typeof PRESENT) => {
-      await replaceFollower(from, to);
-      await callUnderLeader(from);
-      await replaceFollower(from, to);
-      await callUnderLeader(to);
-      await restart(builds.indexOf(from), to);
-      await callEveryNode();
-    };
+    const deploy = new RollingDeploy(cluster, released, callEveryNode);
 
     await callEveryNode();
-    await replaceAll(released, PRESENT);
-    if (rollsBack) await replaceAll(PRESENT, released);
+    await deploy.replaceAll(released, PRESENT);
+    if (rollsBack) await deploy.replaceAll(PRESENT, released);
 
     await Promise.all(steady.map((calls) => calls.stop()));
     expect(steady.flatMap(({ failed }) => [...failed])).toEqual([]);

@@ -15,7 +15,17 @@ export type LedgerClient = AppClient<{ ledger: Ledger }>;
 const NODE = fileURLToPath(new URL("programs/exposing-node.ts", import.meta.url));
 
 /** The build that a node runs, and the options that depend on it. */
-export const PRESENT = {
+export interface Build {
+  readonly library: string;
+  readonly expose?: object | undefined;
+  readonly core?: object | undefined;
+  /** Adds the hand-written machine, whose rule this is. */
+  readonly minimumCents?: number | undefined;
+}
+
+export type ExposingCluster = Awaited<ReturnType<typeof createExposingCluster>>;
+
+export const PRESENT: Build = {
   library: new URL("../../../dist/app/index.js", import.meta.url).href,
   expose: { ledger: ["issue", "count", "identify", "list", "findUser"] },
 };
@@ -32,21 +42,22 @@ export async function createExposingCluster(
   const peers = addresses.map((address, index) => `${index + 1}=${address}`).join();
   const nodes: Running[] = [];
   const clients: LedgerClient[] = [];
-  const start = async (
-    index: number,
-    { library, ...exposure }: { library: string } = PRESENT,
-    ...firstOrder: string[]
-  ) => {
-    const json = JSON.stringify({
-      directory: join(root, `${index}`),
+  const directoryOf = (index: number) => join(root, `${index}`);
+  const launch = (index: number, { library, ...own }: Build, ...firstOrder: string[]) => {
+    const settings = {
+      directory: directoryOf(index),
       ...(size === 1 ? { init: true } : { id: index + 1, peers }),
       oracle: { listen: endpoints[index], ...oracle },
-      ...exposure,
       ...options,
-    });
-    const node = processes.start([library, json, ...firstOrder], { script: NODE });
+      ...own,
+    };
+    const args = [library, JSON.stringify(settings), ...firstOrder];
+    const node = processes.start(args, { script: NODE, ipc: settings.minimumCents !== undefined });
     nodes[index] = node;
-    await node.serving();
+    return node;
+  };
+  const start = async (index: number, build: Build = PRESENT, ...firstOrder: string[]) => {
+    await launch(index, build, ...firstOrder).serving();
   };
   const open = (given: Partial<ConnectOptions> = {}, connectWith = connect): LedgerClient => {
     const client: LedgerClient = connectWith({ endpoints, deadlineMs: 60_000, ...given });
@@ -62,7 +73,7 @@ export async function createExposingCluster(
   const close = async () => {
     await Promise.all(clients.map((client) => client.close()));
   };
-  return { endpoints, nodes, start, open, findLeader, close };
+  return { endpoints, nodes, directoryOf, launch, start, open, findLeader, close };
 }
 
 /** The results of calls, by order. */

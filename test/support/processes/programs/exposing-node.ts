@@ -1,12 +1,14 @@
 /**
  * An application node whose command is not idempotent. Its arguments are the URL of a build of
  * `tsoracle/app`, the options of `startNode` as JSON, and optionally an order to issue at the start.
+ * The option `minimumCents` adds the hand-written machine `books`, with that rule.
  */
 import type * as App from "../../../../src/app/index.ts";
 
 const [library = "", json = "", firstOrder] = process.argv.slice(2);
 const { defineMachine, startNode, table }: typeof App = await import(library);
-const options: Omit<App.NodeOptions, "machines"> = JSON.parse(json);
+const { minimumCents, ...options }: Omit<App.NodeOptions, "machines"> & { minimumCents?: number } =
+  JSON.parse(json);
 
 const PAGE_ROWS = 2_000;
 
@@ -39,7 +41,19 @@ const ledger = define({
 });
 export type Ledger = typeof ledger;
 
-const node = await startNode({ ...options, machines: { ledger } });
+async function startWithBooks() {
+  // The other tests would only lose time by loading these modules.
+  const { HandWrittenLedger } = await import("../../hand-written-ledger.ts");
+  const { serveBooks } = await import("./books.ts");
+  const books = new HandWrittenLedger(minimumCents);
+  const node = await startNode({ ...options, machines: { ledger, books } });
+  serveBooks(node, books);
+  return node;
+}
+
+const node = await (minimumCents === undefined
+  ? startNode({ ...options, machines: { ledger } })
+  : startWithBooks());
 process.once("SIGTERM", () => void node.close());
 if (firstOrder !== undefined) await node.machines.ledger.issue(firstOrder, { deadlineMs: 60_000 });
 process.stdout.write(`serving on ${node.server.address}\nrole ${node.status().role}\n`);

@@ -7,8 +7,7 @@ import type { Part } from "./frame.ts";
 /**
  * Creates an envelope with only some of its machines, for reading the log of a stopped node. It
  * skips entries that target only absent machines. The outcome of an entry that targets both present
- * and absent machines cannot be computed, so `apply` throws for it unless `onShared` is given. Until
- * it skips an entry, it also throws if a witness contradicts one of its verdicts.
+ * and absent machines cannot be computed, so `apply` throws for it unless `onShared` is given.
  * @param used Receives the name of every channel that had an entry.
  * @param onShared Receives the parts of such a mixed entry, which is then skipped.
  * @param absent Receives the single-part entries and the snapshot sections of absent machines.
@@ -42,9 +41,7 @@ export function envelopePart(
       );
     },
   };
-  const envelope = new Envelope(present, { used, missing });
-  envelope.recordVerdicts();
-  return envelope;
+  return new Envelope(present, { used, missing });
 }
 
 /** Receives the data of the machines that `envelopePart` was not given. */

@@ -131,6 +131,27 @@ describe("an application with a custom machine alongside the oracle", () => {
     );
   });
 
+  test("an edited rule is refused although the disk does not know that its witness is decided", async () => {
+    world = new NodeWorld(3);
+    for (const id of world.ids) {
+      const machine = envelope({ oracle: new OracleMachine(), orders: new Orders() });
+      await world.start(id, { machine });
+    }
+    await takeOver();
+    const { node } = await world.leader();
+    const number = { channel: "oracle", command: takeBlocks({ key: "numbers", count: 3 }) };
+    await channel(node, "orders").proposeTogether([number], order);
+    await node.close();
+    const read = (orders: StateMachine) =>
+      stateOn(world.disk(node.node), {
+        instances: { oracle: new OracleMachine(), machines: { orders } },
+      });
+    expect(await read(new Orders())).toMatchObject({ through: 4, undecided: 1 });
+    await expect(read(Object.assign(new Orders(), { check: () => order }))).rejects.toThrow(
+      "TSO_WRONG_FORMAT: orders refuses entry 4,",
+    );
+  });
+
   test("has no oracle state if the log has no entry for the oracle", async () => {
     const node = await startOne(100_000);
     await world.leader();

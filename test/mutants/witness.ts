@@ -132,6 +132,18 @@ export const WITNESS_MUTANTS: readonly Mutant[] = [
     tests: TIMING,
   },
   {
+    name: "witness: an offline command does not read undecided witnesses",
+    breaks: ["witness"],
+    edits: [
+      {
+        file: "src/recovery/state/stopped-node.ts",
+        find: "verdicts?.oldestUnconfirmed !== undefined",
+        replace: "false",
+      },
+    ],
+    tests: ["test/unit/recovery/stopped-state.test.ts"],
+  },
+  {
     name: "witness: the leader's snapshot waits for its own witness",
     edits: [
       {
@@ -161,9 +173,13 @@ export const WITNESS_MUTANTS: readonly Mutant[] = [
     tests: TIMING,
   },
   {
-    name: "witness: a requested snapshot waits for a leader",
+    name: "witness: a snapshot for a low disk waits for a leader",
     edits: [
-      { file: TURN, find: "isAwaited(at, this.#snapshots.isRequested)", replace: "isAwaited(at)" },
+      {
+        file: TURN,
+        find: "isAwaited(at, this.#snapshots.isNeededByReplica)",
+        replace: "isAwaited(at)",
+      },
     ],
     tests: TIMING,
   },

@@ -17,6 +17,7 @@ interface Release {
   readonly isOlder?: boolean;
   readonly onCheck?: () => void;
   readonly core?: PaxosNodeOptions["core"];
+  readonly diskRoom?: PaxosNodeOptions["diskRoom"];
 }
 
 const COMMAND = encodeUtf8("a0");
@@ -215,11 +216,12 @@ describe("a snapshot", () => {
     await snapshot;
   });
 
-  test("waits for a leader if it is scheduled, so that a wrong release loses nothing", async () => {
+  test("waits for a leader, so that a wrong release loses nothing", async () => {
     const { node, slot, leader } = await leaveFollowerWithoutWitness({});
     await node.close();
     const edited = await start(node.node, { refusesSlot: slot, core: OFTEN });
-    await world.pass(5 * WAIT_MS);
+    await world.until("it has replayed", () => edited.status().appliedThrough === slot);
+    await expect(edited.snapshot({ deadlineMs: 3 * WAIT_MS })).rejects.toThrow("TSO_DEADLINE");
     expect(edited.status()).toMatchObject({ appliedThrough: slot, snapshot: undefined });
     expect(edited.isSnapshotWorthTaking).toBe(false);
     const done = world.expectFailure(edited);
@@ -229,12 +231,14 @@ describe("a snapshot", () => {
     expect(world.running(node.node).storage.snapshots()).toEqual([]);
   });
 
-  test("is finished without a leader if it is requested, as for a survivor's backup", async () => {
+  test("is finished without a leader if a low disk needs it", async () => {
     const { node, slot } = await leaveFollowerWithoutWitness({});
     await node.close();
-    const survivor = await start(node.node, { core: OFTEN });
+    world.disk(node.node).capacityBytes = 2 ** 30;
+    const survivor = await start(node.node, { core: OFTEN, diskRoom: { lowBytes: 2 ** 31 } });
     await world.until("it has replayed", () => survivor.status().appliedThrough === slot);
-    expect(await measure(() => survivor.snapshot({ deadlineMs: 60_000 }))).toBeCloseTo(WAIT_MS, -3);
+    const ms = await measure(() => world.until("it is taken", () => survivor.status().snapshot));
+    expect(ms).toBeCloseTo(WAIT_MS, -3);
   });
 
   test("waits only once under a leader that appends no witnesses", async () => {
@@ -298,7 +302,8 @@ async function start(id: number, release: Release = {}): Promise<PaxosNode> {
   });
   const machine: StateMachine = envelope({ oracle: new TallyMachine(), app });
   if (release.isOlder) Object.assign(machine, { recordVerdicts: undefined });
-  return (await world.start(id, { machine, init: true, core: release.core })).node;
+  const { core, diskRoom } = release;
+  return (await world.start(id, { machine, init: true, core, diskRoom })).node;
 }
 
 async function closeAll(): Promise<void> {

@@ -6,7 +6,7 @@
 
 import { OracleError, WrongRelease } from "../lib/base/errors.ts";
 import type { Slot } from "../lib/base/ids.ts";
-import { invariant } from "../lib/base/invariant.ts";
+import { invariant, unreachable } from "../lib/base/invariant.ts";
 import type { Verdicts, Witness } from "../log.ts";
 import { type EntryOutcome, frameCodec, hasOnePart, looksLikeEntry, type Part } from "./frame.ts";
 import {
@@ -27,14 +27,13 @@ export const UNCONFIRMED_MAX = 262_144;
 /** Every error about a different verdict refers to this section, by which the test kit knows it. */
 export const GUIDE = "docs/guides/state-machine.md#a-node-decides-an-entry-differently";
 
-interface OwnVerdict {
+type OwnVerdict = Verdict & {
   readonly slot: Slot;
-  readonly verdict: Verdict;
   /** The channels of the entry's parts. */
   readonly channels: readonly string[];
   /** Why this node has skipped the entry, if a machine lacks a method for it. */
-  readonly skipReason: string | undefined;
-}
+  readonly skipReason?: string;
+};
 
 export class VerdictComparer implements Verdicts {
   /** Describes the first difference from a leader with which this node has continued. */
@@ -44,7 +43,9 @@ export class VerdictComparer implements Verdicts {
   readonly #readUnverifiedThrough: (channel: string) => number;
   readonly #hasStagedSnapshot: () => boolean;
   /** In slot order. */
-  #unconfirmed: OwnVerdict[] = [];
+  readonly #unconfirmed: OwnVerdict[] = [];
+  /** The channels of the last entry. Verdicts share them, because most entries have the same. */
+  #channels: readonly string[] = [];
 
   constructor(
     readUnverifiedThrough: (channel: string) => number,
@@ -68,14 +69,11 @@ export class VerdictComparer implements Verdicts {
 
   add(slot: Slot, parts: readonly Part[], outcome: EntryOutcome): void {
     if (this.#unconfirmed.length >= UNCONFIRMED_MAX) this.#abandon(UNCONFIRMED_MAX / 2);
-    const channels = parts.map(({ channel }) => channel);
-    const skipReason = outcome.type === "malformed" ? outcome.detail : undefined;
-    this.#unconfirmed.push({
-      slot,
-      verdict: toVerdict(slot, parts, outcome),
-      channels,
-      skipReason,
-    });
+    const hasSameChannels =
+      parts.length === this.#channels.length &&
+      parts.every(({ channel }, index) => channel === this.#channels[index]);
+    if (!hasSameChannels) this.#channels = parts.map(({ channel }) => channel);
+    this.#unconfirmed.push(createVerdict(slot, this.#channels, outcome));
   }
 
   createWitness(after: number, maxBytes: number): Witness {
@@ -83,7 +81,7 @@ export class VerdictComparer implements Verdicts {
     invariant(from >= 0, "a witness has a verdict", { after });
     const included = this.#unconfirmed.slice(from, from + countVerdictsWithin(maxBytes));
     const through = included.at(-1)?.slot ?? after;
-    return { entry: encodeWitness(included.map(({ verdict }) => verdict)), through };
+    return { entry: encodeWitness(included), through };
   }
 
   abandonThrough(through: number): void {
@@ -116,9 +114,9 @@ export class VerdictComparer implements Verdicts {
   }
 
   #compareOne(own: OwnVerdict, leaders: Verdict): void {
-    const { slot, verdict, channels } = own;
-    if (verdict.type === "refused" && leaders.type === "refused") return;
-    if (verdict.type !== "accepted" || leaders.type !== "accepted") {
+    const { slot, channels } = own;
+    if (own.type === "refused" && leaders.type === "refused") return;
+    if (own.type !== "accepted" || leaders.type !== "accepted") {
       const difference = describeDifference(own, leaders);
       if (slot > this.#findUnverifiedThrough(channels)) {
         throw new WrongRelease(
@@ -126,7 +124,7 @@ export class VerdictComparer implements Verdicts {
         );
       }
       this.warning ??= `${difference}. This node continues because of unverifiedThrough, so later numbers can differ from those that callers received (${GUIDE})`;
-    } else if (verdict.numbers !== leaders.numbers) {
+    } else if (own.numbers !== leaders.numbers) {
       this.#reportOtherNumbers(own);
     } else if (this.warning === undefined) {
       this.agreedThrough = slot;
@@ -165,22 +163,33 @@ export class VerdictComparer implements Verdicts {
 }
 
 /** An entry is `malformed` here only if a machine lacks `draft` or `check`, which refuses it. */
-function toVerdict(slot: Slot, parts: readonly Part[], outcome: EntryOutcome): Verdict {
-  if (outcome.type === "applied") {
-    return { type: "accepted", slot, numbers: hashNumbers(parts, outcome.results) };
+function createVerdict(slot: Slot, channels: readonly string[], outcome: EntryOutcome): OwnVerdict {
+  switch (outcome.type) {
+    case "applied":
+      return { type: "accepted", slot, numbers: hashNumbers(channels, outcome.results), channels };
+    case "refused":
+      return { type: "refused", slot, part: outcome.part, channels };
+    case "malformed":
+      return {
+        type: "refused",
+        slot,
+        part: channels.length - 1,
+        channels,
+        skipReason: outcome.detail,
+      };
+    default:
+      return unreachable(outcome);
   }
-  const part = outcome.type === "refused" ? outcome.part : parts.length - 1;
-  return { type: "refused", slot, part };
 }
 
 /** Describes an entry that one side has accepted, and names the machine that refused it. */
 function describeDifference(own: OwnVerdict, leaders: Verdict): string {
-  const { slot, verdict, channels, skipReason } = own;
+  const { slot, channels, skipReason } = own;
   if (skipReason !== undefined) {
     return `this node skips entry ${slot} (${skipReason}), but the leader that answered it accepted it`;
   }
-  if (verdict.type === "refused") {
-    return `${channels[verdict.part]} refuses entry ${slot}, but accepted it on the leader that answered it`;
+  if (own.type === "refused") {
+    return `${channels[own.part]} refuses entry ${slot}, but accepted it on the leader that answered it`;
   }
   const channel = leaders.type === "refused" ? channels[leaders.part] : undefined;
   return `${channel ?? channels.at(-1)} accepts entry ${slot}, but refused it on the leader that answered it`;

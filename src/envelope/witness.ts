@@ -25,6 +25,8 @@ export const VERDICTS_MAX = 4_096;
 /** Offline tools of every release have this channel, so they do not list it as an unknown machine. */
 const ORACLE_CHANNEL = "oracle";
 const MARKER = encodeUtf8("witness");
+const FNV_OFFSET = 0x811c_9dc5;
+const FNV_PRIME = 0x0100_0193;
 const HASH_MAX = 0xffff_ffff;
 /** Upper bounds on the size of a witness without verdicts, and on that of a verdict. */
 const FRAME_BYTES = 48;
@@ -76,11 +78,13 @@ export function decodeWitness(parts: readonly Part[]): readonly Verdict[] | unde
  * Returns the 32-bit FNV-1a hash of the oracle's results in an accepted entry. The other machines'
  * results are left out, because a new release of an application may change them.
  */
-export function hashNumbers(parts: readonly Part[], results: readonly Uint8Array[]): number {
-  let hash = 0x811c_9dc5;
-  for (const [index, result] of results.entries()) {
-    if (parts[index]?.channel !== ORACLE_CHANNEL) continue;
-    for (const byte of result) hash = Math.imul(hash ^ byte, 0x0100_0193);
+export function hashNumbers(channels: readonly string[], results: readonly Uint8Array[]): number {
+  let hash = FNV_OFFSET;
+  for (let part = 0; part < results.length; part++) {
+    const result = results[part];
+    if (result === undefined || channels[part] !== ORACLE_CHANNEL) continue;
+    for (let at = 0; at < result.length; at++)
+      hash = Math.imul(hash ^ (result[at] ?? 0), FNV_PRIME);
   }
   return hash >>> 0;
 }

@@ -52,9 +52,9 @@ test("the bytes of a witness, and its hash of numbers, never change", () => {
   expect(toHex(encodeWitness(verdicts))).toBe(
     "92649292c4066f7261636c65c4077769746e65737392c4066f7261636c65c41392019292019207ce01020304920292cd012c01",
   );
-  const parts = [part("oracle", ""), part("stock", ""), part("oracle", ""), part("ledger", "")];
+  const channels = ["oracle", "stock", "oracle", "ledger"];
   // This is the published FNV-1a hash of "foobar".
-  expect(hashNumbers(parts, ["foo", "x", "bar", "y"].map(encodeUtf8))).toBe(0xbf9c_f968);
+  expect(hashNumbers(channels, ["foo", "x", "bar", "y"].map(encodeUtf8))).toBe(0xbf9c_f968);
 });
 
 describe("an envelope", () => {

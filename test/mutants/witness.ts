@@ -34,8 +34,8 @@ export const WITNESS_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: TURN,
-        find: 'this.#inbox.unshift({ type: "propose"',
-        replace: 'this.#inbox.push({ type: "propose"',
+        find: 'inputs.unshift({ type: "propose"',
+        replace: 'inputs.push({ type: "propose"',
       },
     ],
     tests: TIMING,

@@ -61,6 +61,10 @@ describe("a leader", () => {
 
   test.each([
     ["is overloaded", { maxUncommittedEntries: 2 }],
+    [
+      "is overloaded, and writes one entry at a time",
+      { maxUncommittedEntries: 2, maxWriteBytes: 1 },
+    ],
     ["accepts only small entries", { maxEntryBytes: 100, lowDiskEntryBytes: 100 }],
   ])("witnesses every entry although it %s", async (_, core) => {
     const leader = await startCluster(3, { core });

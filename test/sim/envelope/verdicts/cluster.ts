@@ -15,7 +15,6 @@ import type { Case } from "./cases.ts";
 import { History, Life } from "./history.ts";
 import { decode, encode, Ledger, type Order, type Release } from "./ledger.ts";
 
-const WATCH_MS = 200;
 const NUMBER = { channel: "oracle", command: takeBlocks({ key: "invoices", count: 1 }) };
 
 export interface Member {
@@ -95,7 +94,6 @@ export class Cluster {
       limits: DEFAULT_LIMITS,
     });
     await channel(node, "oracle").propose(takeOver, { epoch });
-    this.#watchLeaders();
   }
 
   crash(member: Member): void {
@@ -125,8 +123,7 @@ export class Cluster {
     if (isCutOff) this.#noteLostMajorities(isUp);
   }
 
-  requestSnapshot({ life, node }: Member): void {
-    life.isSnapshotRequested = true;
+  requestSnapshot({ node }: Member): void {
     node.snapshot({ deadlineMs: 3_000 }).catch(rethrowUnlessRefused);
   }
 
@@ -165,17 +162,6 @@ export class Cluster {
       this.history.onDecided(life, at, { number, atMs: this.world.timers.now() });
       return result;
     };
-  }
-
-  /** A follower that is cut off still names its last leader, so its status does not show this. */
-  #watchLeaders(): void {
-    const { leader } = this;
-    const isLeading = leader !== undefined && this.#hasMajority(leader);
-    for (const { life } of this.members.filter(isUp)) {
-      if (isLeading && this.#areLinked(leader.life.id, life.id)) continue;
-      life.leaderlessAtMs = this.world.timers.now();
-    }
-    this.world.timers.after(WATCH_MS, () => this.#watchLeaders());
   }
 
   #onStopped(member: Member, error: unknown): void {

@@ -8,9 +8,6 @@ import type { Release } from "./ledger.ts";
 
 /** One heartbeat interval, and the time to decide an entry with the delays of these cases. */
 export const WITNESS_MS = 100 + 30;
-const ELECTION_MS = 1_000;
-/** Two election timeouts, less the tick in progress. */
-const SNAPSHOT_WAIT_MS = 2 * ELECTION_MS - 10;
 
 export interface Decision {
   /** The number that the entry took, or undefined if it was refused. */
@@ -27,9 +24,6 @@ export class Life {
   answeredThrough = 0;
   /** The last entry in a snapshot that it left on its disk. */
   savedThrough = 0;
-  isSnapshotRequested = false;
-  /** The last time at which it was seen without a working leader. */
-  leaderlessAtMs = 0;
   endedAtMs: number | undefined;
   /** The entry that its error named, if it stopped by itself. */
   stoppedOver: number | undefined;
@@ -103,15 +97,12 @@ export class History {
   }
 
   /** Returns the published limit that allows numbers to change in this run, if there is one. */
-  findLimit(): "last entries of a leader" | "requested snapshot" | undefined {
+  findLimit(): "last entries of a leader" | undefined {
     for (const slot of this.#epochs.keys()) {
       const leader = this.findLeader(slot);
       const lasting = this.lives.filter((life) => life === leader || hasKeptDecision(life, slot));
       if (!disagree(lasting, slot)) continue;
       if (this.#isAmongLastEntries(slot)) return "last entries of a leader";
-      const isSavedAlone = (life: Life): boolean =>
-        leader !== undefined && disagree([leader, life], slot) && hasSavedAlone(life, slot);
-      if (lasting.some(isSavedAlone)) return "requested snapshot";
     }
     return undefined;
   }
@@ -141,15 +132,6 @@ function disagree(lives: readonly Life[], slot: number): boolean {
 
 /** A decision excuses nothing if it ended with its node, and reached no caller and no snapshot. */
 function hasKeptDecision(life: Life, slot: number): boolean {
-  if (life.stoppedOver !== undefined && life.stoppedOver <= slot) return hasSavedAlone(life, slot);
+  if (life.stoppedOver !== undefined && life.stoppedOver <= slot) return false;
   return life.endedAtMs === undefined || Math.max(life.answeredThrough, life.savedThrough) >= slot;
-}
-
-/** Whether a requested snapshot of the entry can have waited in vain on a node without a leader. */
-function hasSavedAlone(life: Life, slot: number): boolean {
-  const decidedAtMs = life.decisions.get(slot)?.atMs;
-  if (decidedAtMs === undefined || !life.isSnapshotRequested) return false;
-  if (life.leaderlessAtMs < decidedAtMs + ELECTION_MS) return false;
-  if (life.endedAtMs === undefined) return true;
-  return life.savedThrough >= slot && life.endedAtMs >= decidedAtMs + SNAPSHOT_WAIT_MS;
 }

@@ -9,6 +9,8 @@ import type { Place } from "./rounds.ts";
 import { type Child, type Counters, type Served, startChild } from "./served.ts";
 import { type Load, type RunFigures, remoteSide, type Side, toLeadIn } from "./sides.ts";
 
+const ATTEMPTS_MAX = 4;
+
 /** The flag that the manual advises against slow calls. NODE_OPTIONS does not accept it. */
 export const HEAP_FLAG = "--initial-old-space-size=512";
 
@@ -101,12 +103,29 @@ export async function inProcessSide(
   if (node === undefined) {
     throw new Error("leadership changed while the nodes started: run the benchmark again");
   }
-  const load = (asked: Load): Promise<RunFigures> => node.ask<RunFigures>({ ...asked, ...task });
+  const load = (asked: Load, withSnapshot = false): Promise<RunFigures> =>
+    node.ask<RunFigures>({ ...asked, ...task, withSnapshot });
+  const countSnapshots = () => Promise.all(nodes.map((each) => each.ask<number>({ settle: true })));
+  /** Repeats a measurement in which a node's own schedule has added a snapshot. */
+  const loadWithSnapshots = async (asked: Load): Promise<RunFigures> => {
+    const others = asked.snapshots === 1 ? nodes.filter((each) => each !== node) : [];
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      const before = await countSnapshots();
+      const [figures] = await Promise.all([
+        load(asked, asked.snapshots === 1),
+        ...others.map((each) => each.ask({ snapshot: true })),
+      ]);
+      const taken = (await countSnapshots()).map((count, at) => count - (before[at] ?? 0));
+      if (taken.every((count) => count === asked.snapshots)) return figures;
+    }
+    throw new Error(`none of ${ATTEMPTS_MAX} measurements had ${asked.snapshots} snapshots`);
+  };
   return {
     unit,
     measure: async (asked) => {
       const leadIn = await load(toLeadIn(asked));
-      const { calls, seconds, p50Us, p99Us, latenciesUs } = await load(asked);
+      const { calls, seconds, p50Us, p99Us, latenciesUs } =
+        asked.snapshots === undefined ? await load(asked) : await loadWithSnapshots(asked);
       const resident = await Promise.all(nodes.map((each) => each.ask<number>({ memory: true })));
       return {
         calls: leadIn.calls + calls,

@@ -9,6 +9,8 @@ export interface Load {
   readonly seconds: number;
   /** Starts calls at this average rate instead, however many are in flight. */
   readonly perSecond?: number | undefined;
+  /** The number of snapshots that each node of an application takes during the measurement. */
+  readonly snapshots?: 0 | 1 | undefined;
 }
 
 export interface CallFigures {

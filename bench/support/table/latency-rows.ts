@@ -9,6 +9,11 @@ export interface LatencyRow {
   readonly delayMs: number;
   /** The duration of one measurement, as a multiple of `--seconds`. */
   readonly length: number;
+  /**
+   * Whether every application side meets exactly one snapshot. Sides take turns on one cluster, so
+   * its schedule would otherwise decide the 99th percentile of whichever side was running.
+   */
+  readonly hasOneSnapshot: boolean;
   /** The other system comes first. */
   readonly sides: readonly SideName[];
 }
@@ -64,5 +69,6 @@ function createRow(
 ): LatencyRow {
   const name = `latency-${call}-${delayMs}ms-${perSecond}`;
   const length = perSecond === LOW_RATE ? LONG_LENGTH : LATENCY_LENGTH;
-  return { name, call, perSecond, delayMs, length, sides };
+  const hasOneSnapshot = call === "invoice" && perSecond !== LOW_RATE;
+  return { name, call, perSecond, delayMs, length, hasOneSnapshot, sides };
 }

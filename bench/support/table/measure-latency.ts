@@ -13,7 +13,7 @@ const CONNECTIONS = 64;
 
 /** The sides alternate. The percentiles are those of all rounds together. */
 export async function measureLatency(
-  { name, perSecond, length }: LatencyRow,
+  { name, perSecond, length, hasOneSnapshot }: LatencyRow,
   sides: ReadonlyMap<SideName, Side>,
   { seconds, rounds, warmUp: calls }: Settings,
 ): Promise<void> {
@@ -26,8 +26,9 @@ export async function measureLatency(
     rates: [] as number[],
   }));
   for (let round = 0; round < rounds; round++) {
+    const snapshots = round === 0 ? 1 : 0;
     for (const { side, latenciesUs, rates } of found) {
-      const measured = await side.measure(load);
+      const measured = await side.measure(hasOneSnapshot ? { ...load, snapshots } : load);
       latenciesUs.push(measured.latenciesUs ?? []);
       rates.push(measured.perSecond);
     }

@@ -122,6 +122,8 @@ export class Runtime {
   #leadership: Leadership = { role: "unknown" };
   /** Whether the last report was that full disks prevent any node from leading. */
   #isDiskFull = false;
+  /** The state machine's last warning that was logged. */
+  #entryWarning: string | undefined;
   /** The configuration that `onConfiguration` was last called with. */
   #configuration: Configuration | undefined;
   readonly #diskSpaceMonitor: DiskSpaceMonitor;
@@ -415,6 +417,7 @@ export class Runtime {
     this.#reportConfiguration();
     for (const result of changes) this.#endChange(result.id, toChangeOutcome(result));
     this.#reportLeadership(leadership);
+    this.#logEntryWarning();
   }
 
   /** @param hasSent whether this turn has queued messages that have not been sent yet. */
@@ -496,6 +499,14 @@ export class Runtime {
       { event: "role-changed", role, ballot: formatBallot(ballot), reason },
       "the role of this node changed",
     );
+  }
+
+  /** The status has this warning too, but only until the node restarts. */
+  #logEntryWarning(): void {
+    const warning = this.#parts.machine.skippedEntryWarning;
+    if (warning === undefined || warning === this.#entryWarning) return;
+    this.#entryWarning = warning;
+    this.#parts.logger.warn({ event: "entry-problem" }, warning);
   }
 
   #warnOfSlowLeader(successor: NodeId): void {

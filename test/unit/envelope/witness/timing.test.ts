@@ -15,6 +15,7 @@ interface Release {
   readonly refusesSlot?: number;
   /** Whether it stands for a release of tsoracle without witnesses. */
   readonly isOlder?: boolean;
+  readonly unverifiedThrough?: number;
   readonly onCheck?: () => void;
   readonly core?: PaxosNodeOptions["core"];
   readonly diskRoom?: PaxosNodeOptions["diskRoom"];
@@ -164,6 +165,17 @@ describe("a release that refuses the last answered entry does not start", () => 
   });
 });
 
+test("with unverifiedThrough, such a release starts, and reports the entry once", async () => {
+  const refusesSlot = (await order(await startCluster(1))) ?? 0;
+  await restartAll({ refusesSlot, unverifiedThrough: refusesSlot });
+  const { node } = await world.leader();
+  expect(await order(node)).toBeDefined();
+  const problems = [expect.stringContaining(`app refuses entry ${refusesSlot},`)];
+  expect(node.status().problems).toEqual(problems);
+  const lines = world.lines.filter(({ event }) => event === "entry-problem");
+  expect(lines.map(({ text }) => text)).toEqual(problems);
+});
+
 describe("close()", () => {
   test("does not wait without compound entries, and reports the entries in flight as unknown", async () => {
     const leader = await startCluster(3);
@@ -299,6 +311,7 @@ async function startCluster(size: number, release: Release = {}): Promise<PaxosN
 
 async function start(id: number, release: Release = {}): Promise<PaxosNode> {
   const app = Object.assign(new TallyMachine(), {
+    unverifiedThrough: release.unverifiedThrough,
     check(_command: Uint8Array, { slot }: AppliedAt) {
       release.onCheck?.();
       return slot === release.refusesSlot ? new Uint8Array() : undefined;

@@ -4,7 +4,7 @@
  */
 
 import { compare } from "../../../lib/base/compare.ts";
-import type { Codec } from "../../../lib/base/encoding/shape.ts";
+import { type Codec, NewerFormat } from "../../../lib/base/encoding/shape.ts";
 import { OracleError } from "../../../lib/base/errors.ts";
 import type { KeyValue } from "../../../lib/gen/etcdserverpb/rpc.ts";
 import { type OracleChange, OracleTables } from "../../../oracle/rules/state.ts";
@@ -146,11 +146,12 @@ export class Audit {
     if (!isRising) this.#fault(`the epochs are out of order: ${epochs.join(", ")} (newest first)`);
   }
 
+  /** @throws NewerFormat, because reporting it as damage would lead to a needless recovery. */
   #decode<T>(codec: Pick<Codec<T>, "decode">, found: KeyValue): Written<T> | undefined {
     try {
       return decodeKey(codec, found);
     } catch (error) {
-      if (!(error instanceof OracleError)) throw error;
+      if (!(error instanceof OracleError) || error instanceof NewerFormat) throw error;
       this.#fault(`${found.key} cannot be read: ${error.detail}`);
       return undefined;
     }

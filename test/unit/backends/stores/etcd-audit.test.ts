@@ -174,3 +174,16 @@ test("many faults are counted, not listed", () => {
   expect(faults).toHaveLength(21);
   expect(faults.at(-1)).toBe("and 30 more");
 });
+
+test("a value of a later release is not damage, but a truncated one is", () => {
+  const value = headCodec.encode(HEAD);
+  expect(() => audit({ head: { value: value.with(1, 99) } })).toThrow(
+    expect.objectContaining({
+      code: "TSO_WRONG_FORMAT",
+      message: expect.stringContaining("format 99"),
+    }),
+  );
+  expect(audit({ head: { value: value.subarray(0, -3) } }).faults).toContainEqual(
+    expect.stringContaining("/o/head cannot be read"),
+  );
+});

@@ -95,3 +95,8 @@ export function decodeSnapshot(
     );
   }
 }
+
+/** Decodes the first chunk of a snapshot. @throws OracleError TSO_WRONG_FORMAT */
+export function decodeSnapshotHead(chunk: Uint8Array): Progress {
+  return progressCodec.decode(chunk);
+}

@@ -5,12 +5,18 @@ import type { Leadership } from "../../log.ts";
 import type { LogStatus } from "../../log-status.ts";
 import type { Context } from "./context.ts";
 
-export function describeNode(context: Context, leadership: Leadership): LogStatus {
+/** @param duplicate the problem of a leader that has this node's ID */
+export function describeNode(
+  context: Context,
+  leadership: Leadership,
+  duplicate: string | undefined,
+): LogStatus {
   const { options, replica, failures, isStopped, stopping } = context;
   const { position, generation, leader } = replica.progress;
   // The status subtracts these numbers to find a node's lag, which gaps would exaggerate.
   const through = options.backend.isConsecutive === true ? position : undefined;
   const role = leadership.role === "leader" ? "leader" : "follower";
+  const problems = [duplicate ?? [], ...failures.values()].flat();
   return {
     node: options.node,
     clusterId: formatHostLogId(generation),
@@ -26,7 +32,7 @@ export function describeNode(context: Context, leadership: Leadership): LogStatu
     diskRoom: "enough",
     members: [],
     peers: [],
-    problems: isStopped ? [] : [...failures.values()],
+    problems: isStopped ? [] : problems,
     work: [],
     lastFault: isStopped ? messageOf(stopping.signal.reason) : undefined,
     channels: options.machine.channels,

@@ -10,6 +10,7 @@ import {
 } from "../../../../src/backends/host-log/record.ts";
 import { decodeSnapshot } from "../../../../src/backends/host-log/snapshot-format.ts";
 import { OracleMachine } from "../../../../src/index.ts";
+import { type LogFields, silentLogger } from "../../../../src/lib/base/logger.ts";
 import { encodeBackup } from "../../../../src/recovery/backup-file.ts";
 import { findOutage } from "../../../../src/server/findings/outage.ts";
 import fixture from "../../../fixtures/formats/host-log-recovered.json" with { type: "json" };
@@ -380,4 +381,63 @@ test("the frozen snapshot of a recovery is read, and its seal is written identic
   const { log, journal } = await issueTwo(hosts);
   expect(journal.lines.map(({ number }) => number)).toEqual([0, 7, 8]);
   expect((log.status().epoch ?? 0n) >> 64n).toBe(BigInt(fixture.generation));
+});
+
+describe("two starts with one node ID", () => {
+  function watchWarnings() {
+    const events: unknown[] = [];
+    const warn = ({ event }: LogFields) => events.push(event);
+    return { events, options: { node: 7, logger: { ...silentLogger, warn } } };
+  }
+
+  test("are reported by the one that does not lead, until the other stops", async () => {
+    using hosts = new Hosts();
+    const { events, options } = watchWarnings();
+    const first = await issueTwo(hosts, options);
+    const second = await hosts.start(options);
+    await hosts.pass(30_000);
+    const [leader, other] =
+      first.log.status().role === "leader" ? [first, second] : [second, first];
+    expect(other.log.status().problems).toEqual([expect.stringContaining("node ID 7")]);
+    expect(events).toEqual(["host-log-duplicate-node"]);
+    const advice = findOutage(other.server.readings())?.advice;
+    expect(advice).toContain("node ID");
+    expect(advice).not.toContain("advertise");
+
+    await leader.log.close();
+    await hosts.pass(30_000);
+    expect(other.log.status()).toMatchObject({ role: "leader", problems: [] });
+  });
+
+  test("are not reported after a restart, even if its replay is slow", async () => {
+    using hosts = new Hosts();
+    const { events, options } = watchWarnings();
+    const first = await issueTwo(hosts, options);
+    await hosts.pass(60_000);
+    await first.log.close();
+    const backend: LogBackend = {
+      ...hosts.backend,
+      async *read(from, signal) {
+        for await (const entry of hosts.backend.read(from, signal)) {
+          await hosts.pass(200);
+          yield entry;
+        }
+      },
+    };
+    const { log } = await hosts.start({ ...options, backend, deadlineMs: 120_000 });
+    await hosts.pass(30_000);
+    expect(log.status()).toMatchObject({ role: "leader", problems: [] });
+    expect(events).toEqual([]);
+  });
+
+  test("are not reported if a restart overlaps briefly", async () => {
+    using hosts = new Hosts();
+    const { events, options } = watchWarnings();
+    const first = await issueTwo(hosts, options);
+    await hosts.start(options);
+    await hosts.pass(500);
+    await first.log.close();
+    await hosts.pass(30_000);
+    expect(events).toEqual([]);
+  });
 });

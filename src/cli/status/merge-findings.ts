@@ -3,6 +3,7 @@ import type { StatusResponse } from "../../lib/gen/tsoracle/node/v1/node.ts";
 import { type Finding, type FindingCode, list } from "../../server/findings/finding.ts";
 import { formatUnreachable } from "../../server/findings/members.ts";
 import { reportStoreError } from "../../server/findings/readiness.ts";
+import { toLogStatus } from "./node-findings.ts";
 
 export interface ReportedFinding extends Finding<string> {
   /** The name of the node that reported it, and its response. */
@@ -26,7 +27,9 @@ export function mergeFindings(reported: readonly ReportedFinding[]): readonly Fi
     string,
     { readonly first: ReportedFinding; readonly names: Set<string> }
   >();
-  for (const finding of reported) {
+  // A lost disk comes first, because it causes findings on all the other nodes.
+  const rank = ({ code }: ReportedFinding): number => (code === "disk-lost" ? 0 : 1);
+  for (const finding of reported.toSorted((a, b) => rank(a) - rank(b))) {
     const key = `${finding.code} ${identifySubject(finding)}`;
     const group = groups.get(key) ?? { first: finding, names: new Set() };
     group.names.add(finding.by);
@@ -48,12 +51,8 @@ function describe(
   { code, node, problem, status }: ReportedFinding,
   names: readonly string[],
 ): string {
-  if (code === "peer-unreachable" && node !== undefined) {
-    return formatUnreachable(
-      names,
-      node,
-      status.log?.peers.find((peer) => peer.node === node)?.problem,
-    );
+  if (code === "peer-unreachable" && node !== undefined && status.log !== undefined) {
+    return formatUnreachable(names, node, toLogStatus(status.log));
   }
   if (code === "store-unavailable" && status.storeError !== undefined) {
     return reportStoreError(list(names), status.storeError).problem;

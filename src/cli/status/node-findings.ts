@@ -64,7 +64,7 @@ function toFacts(status: StatusResponse): NodeFacts {
   };
 }
 
-function toLogStatus(log: LogMessage): LogStatus {
+export function toLogStatus(log: LogMessage): LogStatus {
   return {
     node: log.node,
     clusterId: log.clusterId,

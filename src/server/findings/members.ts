@@ -4,6 +4,7 @@ import { counted, formatCount, formatElapsed } from "../../lib/platform/format.t
 import type { LogPeerStatus, LogStatus } from "../../log-status.ts";
 import { CATCHING_UP, describeBehind } from "../shared/log-status.ts";
 import { type Finding, list, OUT_OF_SYNC, warning } from "./finding.ts";
+import { reaches } from "./leader.ts";
 
 /**
  * A follower with at most this lag is in sync. The limit is not 0, because nodes respond at
@@ -39,19 +40,21 @@ export function checkMembers(
 
 function checkLink(
   log: LogStatus,
-  { node, connected, problem, lacking }: LogPeerStatus,
+  { node, connected, lacking }: LogPeerStatus,
   isServing: boolean,
 ): readonly Finding[] {
   const found: Finding[] = [];
   if (!connected) {
     const address = log.members.find(({ id }) => id === node)?.address;
+    const advice =
+      describeLostDisk(log, node) === undefined
+        ? `Check that node ${node} is running and that the other nodes can reach ${address ?? "its peer address"}.`
+        : "A node that has lost its disk rejoins under a new ID, and its old ID is not removed automatically.";
     found.push(
-      warning(
-        "peer-unreachable",
-        formatUnreachable([`node ${log.node}`], node, problem),
-        `Check that node ${node} is running and that the other nodes can reach ${address ?? "its peer address"}.`,
-        { node, isOutOfSync: isServing },
-      ),
+      warning("peer-unreachable", formatUnreachable([`node ${log.node}`], node, log), advice, {
+        node,
+        isOutOfSync: isServing,
+      }),
     );
   }
   if (lacking.length > 0) {
@@ -171,14 +174,25 @@ function checkVoters({ members }: LogStatus): readonly Finding[] {
   ];
 }
 
-/** @param problem The transport's description of why there is no connection. */
-export function formatUnreachable(
-  from: readonly string[],
-  node: number,
-  problem: string | undefined,
-): string {
-  const why = problem === undefined ? "" : `: ${shortReason(problem)}`;
-  return `${list(from)} cannot reach node ${node}${why}`;
+/** @param log The status of one of the nodes in `from`. */
+export function formatUnreachable(from: readonly string[], node: number, log: LogStatus): string {
+  const problem = log.peers.find((peer) => peer.node === node)?.problem;
+  const reason = describeLostDisk(log, node) ?? (problem && shortReason(problem));
+  return `${list(from)} cannot reach node ${node}${reason ? `: ${reason}` : ""}`;
+}
+
+/**
+ * Explains a disconnected member at whose address a learner runs. The transport does not know the
+ * roles, so it blames the list of peers.
+ */
+function describeLostDisk(log: LogStatus, node: number): string | undefined {
+  const lost = log.members.find(({ id }) => id === node);
+  const successor = log.members.find(
+    ({ id, role, address }) => role === "learner" && address === lost?.address && reaches(log, id),
+  );
+  if (lost === undefined || successor === undefined) return undefined;
+  const command = lost.role === "voter" ? `replace ${node} ${successor.id}` : `remove ${node}`;
+  return `learner ${successor.id} runs at its address. If the disk of node ${node} is lost, run \`tsoracle admin ${command}\``;
 }
 
 /** Extracts the cause of a failed connection, such as `connect ECONNREFUSED 10.0.0.3:50552`. */

@@ -525,3 +525,38 @@ describe("the nodes that a call prefers", () => {
     expect(found.map(({ log }) => log?.node)).toEqual(preferred);
   });
 });
+
+describe("after a node has rejoined without its disk", () => {
+  const wrongNode = "dialled node 2, but reached node 4: check the addresses in the list of peers";
+
+  function respond(id: number, isLearnerConnected = true): NodeResponse {
+    const ids = [...NODES, 4];
+    const members = ids.map((each) => ({
+      node: each,
+      voter: each !== 4,
+      address: `10.0.0.${each === 4 ? 2 : each}:50552`,
+      endpoint: endpointOf(each),
+    }));
+    const peers = ids
+      .filter((each) => each !== id)
+      .map((each) => ({
+        node: each,
+        connected: each === 4 ? isLearnerConnected : each !== 2,
+        problem: each === 2 ? wrongNode : undefined,
+        lacking: [],
+        formats: [],
+      }));
+    return node(id, { leader: 1, log: { members, peers } });
+  }
+
+  test.each([[[1, 3, 4]], [[4, 1]], [[3]]])("nodes %j begin with the replacement", (ids) => {
+    const report = readCluster(ids.map((id) => respond(id)));
+    expect(report.findings[0]?.problem).toContain("`tsoracle admin replace 2 4`");
+    expect(report.findings[0]?.code).toBe(ids.includes(4) ? "disk-lost" : "peer-unreachable");
+    expect(JSON.stringify(report.findings)).not.toContain("list of peers");
+  });
+
+  test("a learner that is not connected is not suggested as the replacement", () => {
+    expect(JSON.stringify(readCluster([respond(1, false)]).findings)).not.toContain("replace");
+  });
+});

@@ -136,6 +136,55 @@ test("the replacement of the newest member can be repeated, unlike that of a non
   );
 });
 
+const memberIds = async (): Promise<number[]> => (await admin.view()).members.map(({ id }) => id);
+
+async function lose(id: number): Promise<void> {
+  crash(id);
+  await world.pass(5_000);
+}
+
+test("swapped IDs are refused, and the suggested order works and can be repeated", async () => {
+  await found();
+  await withLearner();
+  const lost = await followerId();
+  await lose(lost);
+  await expect(replaceMember(admin, { old: 4, fresh: lost })).rejects.toMatchObject(
+    failure(3, new RegExp(`admin replace ${lost} 4`)),
+  );
+  expect(await memberIds()).toEqual([1, 2, 3, 4]);
+  await replaceMember(admin, { old: lost, fresh: 4 });
+  await replaceMember(admin, { old: lost, fresh: 4 });
+  expect(await memberIds()).toEqual([1, 2, 3, 4].filter((id) => id !== lost));
+});
+
+test.each([
+  ["a dead learner", false],
+  ["a replacement that has lost its disk, too,", true],
+])("%s can be replaced", async (_, isVoter) => {
+  await found();
+  await withLearner();
+  if (isVoter) {
+    const lost = await followerId();
+    await lose(lost);
+    await replaceMember(admin, { old: lost, fresh: 4 });
+  }
+  await lose(4);
+  const through = world.peers.map(({ address }) => address);
+  await world.join(5, { join: { through, address: "node-5:7000" } });
+  await world.until("it has caught up", () => world.running(5).machine.commands.length > 0);
+  await world.pass(1_000);
+  await replaceMember(admin, { old: 4, fresh: 5 });
+  expect(await memberIds()).not.toContain(4);
+  expect((await admin.view()).members.at(-1)).toMatchObject({ id: 5, isVoter: true });
+});
+
+test("a learner can be replaced by a voter that is connected", async () => {
+  await found();
+  await withLearner();
+  await replaceMember(admin, { old: 4, fresh: await followerId() });
+  expect(await memberIds()).toEqual([1, 2, 3]);
+});
+
 test("a member is recognised even if one node has not learned of it", async () => {
   await found();
   crash(1);

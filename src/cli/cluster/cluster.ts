@@ -6,6 +6,7 @@ import { acceptClockJump, maxClockJump } from "../options/clock-options.ts";
 import { option } from "../options/config.ts";
 import { electionTimeout } from "../options/election-timeout.ts";
 import { peerTransport, storage } from "../options/engines.ts";
+import { checkDirectoryName } from "../options/line-breaks.ts";
 import { parseWhole } from "../options/values.ts";
 import { planCluster } from "./plan.ts";
 import { checkNodeEngines, type NodeFlags, runCluster } from "./run.ts";
@@ -41,6 +42,7 @@ export function addCluster(program: Command): void {
     .addOption(maxClockJump())
     .addOption(acceptClockJump())
     .action(async ({ dataDir, ports, ...flags }: ClusterFlags) => {
+      await checkDirectoryName(dataDir);
       await checkNodeEngines(dataDir, flags);
       await runCluster(await planCluster(dataDir, ports), flags);
     });

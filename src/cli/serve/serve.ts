@@ -2,6 +2,7 @@ import { type Command, Option } from "commander";
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 import { CLOCK_JUMP_MS } from "../../recovery/times.ts";
 import { option } from "../options/config.ts";
+import { checkDirectoryName, warnInLog } from "../options/line-breaks.ts";
 import { parseWhole } from "../options/values.ts";
 import { addServeOptions, LISTEN_DEFAULT, readServeFlags, type ServeFlags } from "./options.ts";
 import { addServePaxos } from "./paxos.ts";
@@ -41,6 +42,7 @@ export function addServe(program: Command): void {
       const { takeOverRustDirectory } = await import("../../oracle/drivers/rust/migration.ts");
       const { runServer } = await import("./run-server.ts");
       await runServer(flags, async (logger) => {
+        if (flags.requireData !== true) await checkDirectoryName(flags.stateDir, warnInLog(logger));
         await takeOverRustDirectory({ directory: flags.stateDir, logger });
         const driver = await fileDriver({
           directory: flags.stateDir,
@@ -77,6 +79,7 @@ export function addInit(program: Command): void {
         .default(0),
     )
     .action(async ({ stateDir, seedPhysicalMs }: InitFlags) => {
+      await checkDirectoryName(stateDir);
       const { initFileDirectory } = await import("../../oracle/drivers/file.ts");
       await initFileDirectory({ directory: stateDir, seedPhysicalMs });
       process.stdout.write(

@@ -1,35 +1,48 @@
 /**
+ * Checks the keys and claims that a command may create, for line breaks and for garbled bytes.
+ *
  * Node decodes arguments as UTF-8 and replaces every invalid byte with U+FFFD. Latin-1 names that
  * differ only in an accented letter therefore arrive as the same name, and two orders would get the
  * same number. The commands refuse to create such names, but stored ones remain usable.
  */
 import { claimPages } from "../../client/pages.ts";
+import { ExitError } from "../../lib/base/exit-codes.ts";
 import { Status } from "../../lib/grpc/core/status.ts";
 import { GARBLED, garbledError, isGarbled } from "../../recovery/lists/keys.ts";
 import type { NamedLines } from "../../recovery/lists/lines.ts";
-import type { ConnectionFlags } from "./connection.ts";
+import { checkLineBreak, endsInLineBreak, type Presence } from "../options/line-breaks.ts";
+import { CallerRefused, type ConnectionFlags } from "./connection.ts";
 import { type LeaderCalls, withLeader } from "./leader-calls.ts";
 
 /**
  * Checks the arguments of a command that may create a sequence or a claim. Calls the server only if
- * the key or the claim is garbled.
- * @throws ExitError with `EXIT.usage` if a garbled name is not stored yet.
+ * the key or the claim is garbled, or ends in a line break.
+ * @throws ExitError with `EXIT.usage` if a garbled name is not stored yet, or `checkLineBreak`
+ * refuses a name.
  */
 export async function checkNames(flags: ConnectionFlags, key: string, claim = ""): Promise<void> {
-  if (!isGarbled(key) && !isGarbled(claim)) return;
+  if (![key, claim].some((name) => isGarbled(name) || endsInLineBreak(name))) return;
   await withLeader(flags, async (calls) => {
     if (isGarbled(key) && (await isNewKey(calls, key))) throw garbledError("the new key", key);
     if (isGarbled(claim) && (await isNewClaim(calls, key, claim))) {
       throw garbledError("the new claim", claim);
     }
+    await checkLineBreak({ what: "the key", name: key, find: (name) => findKey(calls, name) });
+    const find = (name: string) => findClaim(calls, key, name);
+    await checkLineBreak({ what: "the claim", name: claim, find });
   });
   warnIfGarbled("the key", key);
   warnIfGarbled("the claim", claim);
 }
 
-/** @throws ExitError with `EXIT.usage` if the list has a garbled key that is not stored yet. */
+/** Like `checkNames`, for the keys of a list. */
 export async function checkListedKeys(calls: LeaderCalls, list: NamedLines): Promise<void> {
+  const listed = new Set(list.sequences.map(({ key }) => key));
   for (const { line, key } of list.sequences) {
+    // A list with both spellings means two sequences, and an interrupted run may have set only one.
+    const find = async (name: string) =>
+      name !== key && listed.has(name) ? "unknown" : findKey(calls, name);
+    await checkLineBreak({ what: `${list.name} line ${line}: the key`, name: key, find });
     if (isGarbled(key) && (await isNewKey(calls, key))) {
       throw garbledError(`${list.name} line ${line}: the new key`, key);
     }
@@ -48,6 +61,27 @@ export function warnIfGarbled(what: string, name: string): void {
 async function isNewKey(calls: LeaderCalls, key: string): Promise<boolean> {
   const reply = await calls.call("peekSeq", { key });
   return reply.type === "status" && reply.code === Status.NOT_FOUND;
+}
+
+async function findKey(calls: LeaderCalls, key: string): Promise<Presence> {
+  try {
+    const reply = await calls.call("peekSeq", { key });
+    if (reply.type === "answer") return "present";
+    return reply.code === Status.NOT_FOUND ? "absent" : "unknown";
+  } catch (error) {
+    if (error instanceof CallerRefused) return "unknown";
+    throw error;
+  }
+}
+
+async function findClaim(calls: LeaderCalls, key: string, claim: string): Promise<Presence> {
+  try {
+    return (await isNewClaim(calls, key, claim)) ? "absent" : "present";
+  } catch (error) {
+    // The server may refuse to list claims although it grants them.
+    if (error instanceof ExitError) return "unknown";
+    throw error;
+  }
 }
 
 async function isNewClaim(calls: LeaderCalls, key: string, claim: string): Promise<boolean> {

@@ -83,8 +83,9 @@ export function hashNumbers(channels: readonly string[], results: readonly Uint8
   for (let part = 0; part < results.length; part++) {
     const result = results[part];
     if (result === undefined || channels[part] !== ORACLE_CHANNEL) continue;
-    for (let at = 0; at < result.length; at++)
+    for (let at = 0; at < result.length; at++) {
       hash = Math.imul(hash ^ (result[at] ?? 0), FNV_PRIME);
+    }
   }
   return hash >>> 0;
 }

@@ -425,7 +425,7 @@ describe("a peer that dials", () => {
     peer.send(helloOf(2, 3));
     await peer.ended;
     const detail =
-      "node 2 (disk d2000000, process 1) dialled node 3, but this is node 1 (disk d1000000, process 1): check the addresses in the list of peers";
+      "node 2 (disk d2000000, process 1) dialled node 3, but this is node 1 (disk d1000000, process 1): if node 3 has lost its disk, replace or remove it with tsoracle admin. Otherwise, check the addresses in the list of peers";
     expect(peer.responses).toEqual([{ type: "refusal", fault: "wrong-node", detail }]);
     expect(received.problems).toEqual([{ node: 2, fault: "wrong-node", detail }]);
   });

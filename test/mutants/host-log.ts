@@ -5,6 +5,7 @@ const answers = ["test/sim/backends/host-log/answers.property.test.ts"] as const
 const disasters = ["test/sim/backends/host-log/recovery.property.test.ts"] as const;
 const examples = ["test/unit/backends/host-log/host-log.test.ts"] as const;
 const deferral = ["test/unit/backends/host-log/snapshot-deferral.test.ts"] as const;
+const polling = ["test/unit/backends/host-log/polling.test.ts"] as const;
 const operations = ["test/unit/backends/host-log/operations.test.ts"] as const;
 
 export const HOST_LOG_MUTANTS: readonly Mutant[] = [
@@ -428,5 +429,38 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: deferral,
+  },
+  {
+    name: "polling: the leader pauses as long as a follower",
+    edits: [
+      {
+        file: "src/backends/host-log/reader.ts",
+        find: "backoff === this.#poll && this.#isLeader",
+        replace: "false",
+      },
+    ],
+    tests: polling,
+  },
+  {
+    name: "polling: a follower reads as often as the leader",
+    edits: [
+      {
+        file: "src/backends/host-log/reader.ts",
+        find: "backoff === this.#poll && this.#isLeader",
+        replace: "backoff === this.#poll",
+      },
+    ],
+    tests: polling,
+  },
+  {
+    name: "polling: the leader does not back off after a failed read",
+    edits: [
+      {
+        file: "src/backends/host-log/reader.ts",
+        find: "backoff === this.#poll && this.#isLeader",
+        replace: "this.#isLeader",
+      },
+    ],
+    tests: polling,
   },
 ];

@@ -30,7 +30,7 @@ describe.each(BROKEN)("with erasures and %s", (damage) => {
 });
 
 test("a recovery warns of the rounds that depend on a leader's lost last record", async () => {
-  const outcome = await simulateSharedLog("lost records", 1_443_304_391, true);
+  const outcome = await simulateSharedLog("lost records", 32, true);
   expect(outcome).toMatchObject({ lacksLastRecord: true, wrong: [], mixed: [], isRepeated: false });
   expect(outcome.unbilled, "the machines end at different points").not.toEqual([]);
   expect(outcome.report).toContain("could not be kept");

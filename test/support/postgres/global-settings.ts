@@ -16,3 +16,9 @@ export function requestBinaryResults(): void {
   onTestFinished(() => void Object.assign(pg.defaults, { binary }));
   pg.defaults.binary = true;
 }
+
+export function setGlobalQueryTimeout(ms: number): void {
+  const { query_timeout } = pg.defaults;
+  onTestFinished(() => void Object.assign(pg.defaults, { query_timeout }));
+  pg.defaults.query_timeout = ms;
+}

@@ -44,6 +44,8 @@ export class LogDatabase {
       ...connection,
       connectionTimeoutMillis: timeoutMs,
       query_timeout: 0,
+      // In pipeline mode, pg keeps a discarded connection open until its query is answered.
+      pipeline: false,
       // After a silent failover, each idle connection would otherwise cost another timeout.
       idleTimeoutMillis: timeoutMs,
       min: 0,
@@ -80,6 +82,7 @@ export class LogDatabase {
     sql: string,
     { values, extraMs = 0 }: Parameters<Query>[1] = {},
   ): Promise<Row[]> {
+    if (values !== undefined) refuseNativeClient(client);
     // A session that waits for a lock does not notice that its client has left. Without this limit,
     // retries would use up the server's max_connections.
     const lockLimit = `SET LOCAL lock_timeout = ${Math.round(this.#timeoutMs * LOCK_SHARE)}`;
@@ -93,13 +96,27 @@ export class LogDatabase {
       timer = setTimeout(() => reject(new OracleError("TSO_DEADLINE", detail)), limitMs);
     });
     try {
-      const answered = client.query<Row>({ text, types: PG_TYPES }, values);
+      // pg takes a `query_timeout` of 0 as absent, and then uses that of the URL or `pg.defaults`.
+      // Only a query's own value overrides those, so it gets one that ends after our limit.
+      const query = { text, types: PG_TYPES, query_timeout: 2 * limitMs };
+      const answered = client.query<Row>(query, values);
       const results = await Promise.race([answered, late]);
       return [results].flat().at(-1)?.rows ?? [];
     } finally {
       clearTimeout(timer);
     }
   }
+}
+
+/**
+ * pg-native cuts a binary parameter at its first zero byte. Only a snapshot is sent as a parameter,
+ * so a node with that client can still serve.
+ */
+function refuseNativeClient(client: PoolClient): void {
+  if (!("native" in client)) return;
+  throw invalidOption(
+    "the snapshot was not saved, because pg-native would truncate it: unset NODE_PG_FORCE_NATIVE, and omit Client from connection",
+  );
 }
 
 async function importPg() {

@@ -21,8 +21,10 @@ import { readFile } from "../../../support/manual.ts";
 import {
   requestBinaryResults,
   setGlobalParsers,
+  setGlobalQueryTimeout,
 } from "../../../support/postgres/global-settings.ts";
 import { LOG_SCHEMA } from "../../../support/postgres/log-schema.ts";
+import { NativeClient } from "../../../support/postgres/native-client.ts";
 import { PgBouncer } from "../../../support/postgres/pgbouncer.ts";
 import { connectTo, PostgresServer } from "../../../support/postgres/postgres-server.ts";
 import { readSample } from "../../../support/processes/sample-project.ts";
@@ -149,6 +151,40 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("on a PostgreSQL table", () 
         seen.add((await client.query("SELECT 1 AS one")).rows[0].one);
       await expectRestart({ types: { getTypeParser: () => change }, onConnect });
       expect([...seen]).toEqual(["changed"]);
+    });
+  });
+
+  describe("with pg-native", () => {
+    /** Starts a log with the default client, and returns a backend with the native one. */
+    async function switchClient() {
+      const { pool, open, countRows } = await createTables();
+      const first = await startNode(await open(), true);
+      await first.issue("a");
+      await first.app.close();
+      const connection = { ...pool.options, Client: NativeClient };
+      return { native: await open({ connection, deletesEntries: true }), open, countRows };
+    }
+
+    test("a snapshot is refused instead of truncated, and the node keeps serving", async () => {
+      const { native, open, countRows } = await switchClient();
+      const { log, app, issue } = await startNode(native);
+      expect(await issue("b")).toBe(2n);
+      const snapshots = await countRows("snapshots");
+      await expect(log.compact()).rejects.toThrow("NODE_PG_FORCE_NATIVE");
+      expect(JSON.stringify(log.status().problems)).toContain("NODE_PG_FORCE_NATIVE");
+      expect(await countRows("snapshots")).toBe(snapshots);
+      expect(await issue("c")).toBe(3n);
+      await app.close();
+      expect(await (await startNode(await open())).issue("d")).toBe(4n);
+    });
+
+    test("a log that needs no snapshot runs and restarts", async () => {
+      const { native } = await switchClient();
+      for (const number of [2n, 3n]) {
+        const { app, issue } = await startNode(native);
+        expect(await issue(`order ${number}`)).toBe(number);
+        await app.close();
+      }
     });
   });
 
@@ -369,12 +405,22 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("on a PostgreSQL table", () 
     expect(await (await open()).append(encode(1))).toBe(1);
   });
 
-  test("the application's statement_timeout cancels neither a snapshot nor a trim", async () => {
-    const { pool, open, countRows } = await createTables();
+  test.each<[string, () => PostgresLogOptions["connection"]]>([
+    ["statement_timeout", () => ({ connectionString: server.url, statement_timeout: 500 })],
+    ["query_timeout in the URL", () => `${server.url}?query_timeout=500`],
+    [
+      "query_timeout in pg.defaults",
+      () => {
+        setGlobalQueryTimeout(500);
+        return server.url;
+      },
+    ],
+  ])("the application's %s cancels neither a snapshot nor a trim", async (_, configure) => {
+    const { pool, names, open, countRows } = await createTables();
     await pool.query(`CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS
         'BEGIN PERFORM pg_sleep(0.6); RETURN NULL; END';
       CREATE TRIGGER delay BEFORE INSERT OR DELETE ON snapshots EXECUTE FUNCTION delay()`);
-    const backend = await open({ connection: { ...pool.options, statement_timeout: 500 } });
+    const backend = await open({ ...names, connection: configure() });
     await backend.saveSnapshot(1, encode(1));
     expect(await countRows("snapshots")).toBe(1);
     await backend.trim(2);
@@ -452,6 +498,25 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("on a PostgreSQL table", () 
     await expect.poll(() => failures, { timeout: 30_000 }).toBe(20);
     primary = "new";
     await expect.poll(() => backend.append(encode(1))).toBeGreaterThan(0);
+  });
+
+  test("an unanswered connection is closed, although the application's pool pipelines", async () => {
+    const { names, open } = await createTables();
+    let isSilent = false;
+    let connections = 0;
+    const proxy = await FaultProxy.start(server.address, (near) => {
+      connections += 1;
+      near.on("close", () => connections--);
+      return { requests: { chunk: (bytes) => (isSilent ? undefined : bytes) } };
+    });
+    const connectionString = `postgres://postgres@${proxy.address}/postgres`;
+    const connection = { connectionString, pipeline: true };
+    const backend = await open({ ...names, connection, timeoutMs: 3_000 });
+    onTestFinished(() => proxy.close());
+    isSilent = true;
+    await expect(backend.append(encode(1))).rejects.toThrow("TSO_DEADLINE");
+    // A longer wait would reach the query's second time limit, at which pg closes the connection.
+    await expect.poll(() => connections, { timeout: 2_000 }).toBe(0);
   });
 
   test("an append that another writer blocks leaves no session waiting on the server", async () => {

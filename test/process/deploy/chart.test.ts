@@ -196,6 +196,35 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
     );
   });
 
+  test.each([
+    ["OnDelete", {}],
+    ["RollingUpdate", { 0: "terminating" }],
+  ] as const)(
+    "with %s, adds nodes only once the single server's pod is gone",
+    async (strategy, down) => {
+      const upgrade = (installed: Parameters<typeof renderUpgrade>[0], replicas: number) =>
+        renderUpgrade(
+          installed,
+          ...tls,
+          "--set",
+          `updateStrategy=${strategy},replicas=${replicas}`,
+        );
+      const pending = { pods: 1, podDriver: "file", down } as const;
+      expect((await upgrade(pending, 3)).error).toContain("delete the pod oracle-0");
+      expect((await upgrade(pending, 1)).text).toContain("replicas: 1");
+      expect((await renderUpgrade(pending, "--set", "driver=file")).text).toContain("value: file");
+      expect((await upgrade({ pods: 1 }, 3)).text).toContain("replicas: 3");
+    },
+  );
+
+  test.each([
+    ["without the right to read pods", { forbidsPods: true }],
+    ["while an uninstalled server terminates", { podDriver: "file", down: { 0: "terminating" } }],
+  ] as const)("installs a cluster %s", async (_, found) => {
+    const { text, error } = await renderUpgrade({ pods: undefined, ...found }, ...tls);
+    expect(text, error).toContain("replicas: 3");
+  });
+
   test("contains the alerts and the dashboard", () => {
     const enabled = ["--set", "prometheusRule.enabled=true,dashboard.enabled=true"];
     const show = (name: string) => {

@@ -50,16 +50,23 @@ const KINDS = {
 
 /** A running release, whose volumes have 2Gi. */
 interface Installed {
-  /** `undefined` if the release was uninstalled, and only its volumes remain. */
+  /** `undefined` if the release was uninstalled, and only its volumes and the pods in `down` remain. */
   readonly pods: number | undefined;
   readonly driver?: "paxos" | "file" | "postgres";
+  /** The driver of the pods, if they are older than the StatefulSet or have outlived it. */
+  readonly podDriver?: "file";
+  /** Whether Helm's account lacks the right to read pods. */
+  readonly forbidsPods?: boolean;
   /** Whether it runs an application, whose archives have 5Gi. */
   readonly isApplication?: boolean;
   /** The pods that are not simply ready, by ordinal. */
   readonly down?: Readonly<Record<number, "unready" | "terminating" | "missing">>;
 }
 
-function podAnswers({ pods = 0, down = {} }: Installed): readonly (readonly [string, object])[] {
+function podAnswers(installed: Installed): readonly (readonly [string, object])[] {
+  const { down = {}, driver = "paxos", podDriver = driver } = installed;
+  const pods = installed.pods ?? Object.keys(down).length;
+  const spec = { containers: [{ env: [{ name: "DRIVER", value: podDriver }] }] };
   return Array.from({ length: pods }, (_, ordinal) => ordinal)
     .filter((ordinal) => down[ordinal] !== "missing")
     .map((ordinal) => {
@@ -71,7 +78,7 @@ function podAnswers({ pods = 0, down = {} }: Installed): readonly (readonly [str
         { type: "PodScheduled", status: "True" },
       ];
       const metadata = { name, deletionTimestamp };
-      const pod = { apiVersion: "v1", kind: "Pod", metadata, status: { conditions } };
+      const pod = { apiVersion: "v1", kind: "Pod", metadata, spec, status: { conditions } };
       return [`/api/v1/namespaces/prod/pods/${name}`, pod];
     });
 }
@@ -144,9 +151,11 @@ export async function renderUpgrade(
 ): Promise<Rendered> {
   const found = answers(installed);
   const server = createServer(({ url = "" }, response) => {
-    const answer = found[url.replace(/\?.*/, "")];
-    response.writeHead(answer === undefined ? 404 : 200, { "content-type": "application/json" });
-    response.end(JSON.stringify(answer ?? { kind: "Status", status: "Failure", code: 404 }));
+    const isForbidden = installed.forbidsPods === true && url.includes("/pods");
+    const answer = isForbidden ? undefined : found[url.replace(/\?.*/, "")];
+    const code = isForbidden ? 403 : 404;
+    response.writeHead(answer === undefined ? code : 200, { "content-type": "application/json" });
+    response.end(JSON.stringify(answer ?? { kind: "Status", status: "Failure", code }));
   });
   const directory = mkdtempSync(join(tmpdir(), "tsoracle-helm-"));
   try {

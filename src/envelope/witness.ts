@@ -12,7 +12,7 @@ import { createCodec, list, record, refined, union, whole } from "../lib/base/en
 import { OracleError } from "../lib/base/errors.ts";
 import { frameCodec, PARTS_MAX, type Part } from "./frame.ts";
 
-/** What became of the compound entry at `slot`. */
+/** A node's decision on the compound entry at `slot`. */
 export type Verdict =
   /** `numbers` is the result of `hashNumbers`. */
   | { readonly type: "accepted"; readonly slot: number; readonly numbers: number }

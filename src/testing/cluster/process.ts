@@ -50,7 +50,7 @@ const MISSED_TICKS_MAX = 2;
 /** Identifies a process without keeping it in memory. */
 export type ProcessName = Pick<SimulatedProcess, "node" | "index" | "storageId" | "boot">;
 
-/** What is known about a process before it exists. */
+/** Identifies a process to the code that creates its machine, which runs before it exists. */
 export type StartingProcess = Pick<SimulatedProcess, "index" | "boot">;
 
 export class SimulatedProcess implements ObservedProcess {

@@ -1,15 +1,17 @@
-/** `docs/internals/protocol.md` promises that `grep -rw ID src test` finds a test for each rule. */
+/** `docs/internals/protocol.md` promises that `git grep -Iw ID` finds a test for each rule. */
 import { readdirSync } from "node:fs";
 import { expect, test } from "vitest";
 import { readFile } from "../support/manual.ts";
 
 const root = new URL("../../", import.meta.url);
+const PAGES = ["docs/internals/protocol.md", "docs/internals/protocol-operation.md"];
 /** Elsewhere an id may be something else: E2 and C3 are also bytes in hex. */
 const FOLDERS = ["test/sim/", "test/mutants/", "test/unit/paxos/", "test/process/"];
 
 test("each rule of the protocol is named by a scenario, a test or a mutant", () => {
-  const rules = idsOf(readFile("docs/internals/protocol.md"));
-  expect(rules.length).toBeGreaterThan(60);
+  const rules = PAGES.flatMap((page) => idsOf(readFile(page)));
+  expect(rules.length).toBeGreaterThan(80);
+  expect(rules).toEqual([...new Set(rules)]);
 
   const tests = FOLDERS.flatMap(textsIn).join("\n");
   expect(rules.filter((id) => !isNamed(id, tests))).toEqual([]);

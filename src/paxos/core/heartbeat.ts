@@ -100,7 +100,8 @@ export function noteReply(replica: ReplicaState, from: NodeId, m: HeartbeatReply
   const replyTicks =
     replica.now - openedAt <= replyValidTicks(replica) ? replica.now - openedAt : 0;
   election.replyTicks.set(from, Math.max(replyTicks, 0.98 * (election.replyTicks.get(from) ?? 0)));
-  // Further replies to a round answer the later heartbeats of reads, or are duplicates.
+  // Only the first reply to a round measures its round trip. A further one is a duplicate, or
+  // answers a heartbeat that a read sent later in the round, and would make the link look slow.
   const arrivedAt = newest?.round === m.round ? newest.arrivedAt : replica.now;
   const { round, promised, leader, happy, hasRoom, configVersion, decidedThrough, last } = m;
   election.replies.set(from, {

@@ -21,7 +21,10 @@ import { encode } from "./unary.ts";
 const REQUEST_MAX = 1_024;
 /** Maximum number of responses that the client has not read. */
 const UNREAD_MAX = 16;
-/** The number of the only field of a request that holds a message. */
+/**
+ * The field number of `file_containing_extension`. It is the request's only nested message, whose
+ * fields `strictly` must check too.
+ */
 const FILE_CONTAINING_EXTENSION = 5;
 
 const readRequest = strictly(ServerReflectionRequest, {

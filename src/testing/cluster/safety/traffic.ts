@@ -91,9 +91,9 @@ export class CatchUpTraffic {
   }
 
   /**
-   * C5. A fetch that exceeds the timeout has failed, and its entries are requested again. The
-   * timeout doubles with each failure, so the same source is late again only if it takes twice as
-   * long.
+   * C5. Whether a reply arrives after its fetch has timed out. The node has then requested the
+   * entries again, so their second copy does not count as waste. The timeout doubles with each
+   * failure, so the same source excuses another copy only if it takes twice as long.
    */
   #isLateReply({ from, message, arrivesAt }: Transmission): boolean {
     if (message.type !== "fetch-reply" || message.entries.length === 0) return false;

@@ -1,6 +1,7 @@
 /**
- * Makes the leader discard the results that this process has received, if no further call does that.
- * The session of a start is never replaced, so its last results would otherwise stay permanently.
+ * Tells the leader which results this process has received, so that it can discard them. Each call
+ * normally carries that acknowledgement, but no call follows the last one. No later start reuses
+ * this process's session, so its last results would otherwise stay in the state permanently.
  */
 import type { PeerTimers } from "../../lib/platform/timers.ts";
 import type { PendingCalls } from "../calls/calls.ts";

@@ -1,6 +1,7 @@
 /**
- * Decides when an embedded leader may shorten a feed. Its release may be older than one that has
- * raised the retention for a lagging consumer, whose changes it must not discard.
+ * Decides when an embedded leader may shorten a feed. A newer release may have raised the retention
+ * to save a lagging consumer. A leader with the older release would lower it again, and discard
+ * that consumer's changes, so a feed is shortened only while no consumer lags far behind.
  */
 
 import type { PeerTimers } from "../../lib/platform/timers.ts";

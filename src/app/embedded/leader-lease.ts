@@ -72,7 +72,7 @@ export class LeaderLease implements CallbackGuard {
     };
   }
 
-  /** A user's own log reports only the end of a leadership. */
+  /** A user's own log has no lease, so callbacks run until it reports the end of the leadership. */
   get #remainingMs(): number {
     return this.#parts.log.remainingLeaseMs?.() ?? Number.POSITIVE_INFINITY;
   }

@@ -62,7 +62,10 @@ export class ConsumerPace {
     });
   }
 
-  /** Whether a consumer has advanced within the time after which the status reports it. */
+  /**
+   * Whether a consumer has advanced recently. A stuck one would hold the revert until its deadline,
+   * so it is ignored after the time at which the status reports it as lagging.
+   */
   #isMoving({ name, position }: Lagging): boolean {
     const now = this.#parts.timers.now();
     const seen = this.#seen.get(name);

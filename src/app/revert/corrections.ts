@@ -108,7 +108,10 @@ export class Corrections {
     return { rows, cursor };
   }
 
-  /** Makes the leader's checks on a copy of the tables, which can give their reasons. */
+  /**
+   * Makes the leader's checks locally, and writes nothing. The leader receives only a digest of each
+   * expected row, so only this node can say how a row differs.
+   */
   #rehearse(machine: DefinedMachine, wanted: readonly WantedRow[], options: CorrectOptions): Plan {
     const { members, memory } = this.#parts;
     const { state, activeDefinition } = machine;

@@ -1,4 +1,8 @@
-/** Finds the rows that a command replaced, without loading the archived state. */
+/**
+ * Finds the rows that a command replaced. A change records only the new rows, so the earlier value
+ * is the last one in the base backup or in the changes between it and the command. Both are
+ * streamed, and only the command's own keys are kept, so the archived state is never loaded.
+ */
 
 import { stageSections } from "../../envelope/snapshot.ts";
 import { OracleError } from "../../lib/base/errors.ts";
@@ -75,7 +79,10 @@ export async function readUndos(source: Source, located: Located, writes: Uint8A
   return { version, undos };
 }
 
-/** Whether a chunk can have any of the keys. A snapshot has the rows of a table in their order. */
+/**
+ * Whether a chunk can have any of the keys. A snapshot lists a table's rows in the order of their
+ * keys, so the chunk's first and last key decide that.
+ */
 function mayHaveAny({ table, rows }: Extract<Chunk, { type: "rows" }>, keys: Rows): boolean {
   const first = rows.at(0);
   const last = rows.at(-1);

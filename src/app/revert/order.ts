@@ -75,7 +75,8 @@ export function findBlockers(
       const other = findDuplicate(index, scope.read(index.id), key, decodeRow(row));
       return other === undefined ? [] : identifyRow(table, other);
     } catch (error) {
-      if (error instanceof OracleError) return []; // The write reports a field that has no index entry.
+      // A field that the index cannot hold blocks no row. The write reports it as a conflict.
+      if (error instanceof OracleError) return [];
       throw error;
     }
   });

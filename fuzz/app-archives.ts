@@ -4,18 +4,13 @@
  * Inputs are also wrapped in a valid record, because its checksums would reject nearly all of them.
  */
 import { ok } from "node:assert";
-import {
-  type Base,
-  baseCodec,
-  decodeBase,
-  encodeBase,
-  formatRanges,
-} from "../src/app/archive/files/bases.ts";
+import { type Base, baseCodec, decodeBase, encodeBase } from "../src/app/archive/files/bases.ts";
 import {
   decodeSegment,
   encodeRecord,
   formatSegmentName,
 } from "../src/app/archive/files/segments.ts";
+import { formatRanges } from "../src/app/archive/files/time-ranges.ts";
 import { applyArchive } from "../src/app/archive/reading/freshest.ts";
 import { toChange } from "../src/app/feed/changes.ts";
 import { OracleError } from "../src/lib/base/errors.ts";

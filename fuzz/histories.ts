@@ -3,7 +3,8 @@
  * log's snapshot. Each input must be rejected with TSO_WRONG_FORMAT, or yield a printable value.
  */
 import { readFileSync } from "node:fs";
-import { decodeBase, formatRanges } from "../src/app/archive/files/bases.ts";
+import { decodeBase } from "../src/app/archive/files/bases.ts";
+import { formatRanges } from "../src/app/archive/files/time-ranges.ts";
 import { decodeSnapshot } from "../src/backends/host-log/snapshot-format.ts";
 import { lossCodec } from "../src/machine/losses.ts";
 import { originRowCodec } from "../src/machine/origins.ts";

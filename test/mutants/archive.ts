@@ -362,7 +362,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     name: "archive: a range file counts as a base under any serial",
     edits: [
       {
-        file: "src/app/archive/files/bases.ts",
+        file: "src/app/archive/files/base-list.ts",
         find: "base?.serial === Number.parseInt(name, 10)",
         replace: "base !== undefined",
       },

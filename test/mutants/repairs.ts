@@ -47,7 +47,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     breaks: ["revert"],
     edits: [
       {
-        file: "src/app/revert/result.ts",
+        file: "src/app/revert/tally.ts",
         find: "alreadyRestored === 0",
         replace: "alreadyRestored >= 0",
       },

@@ -15,7 +15,8 @@ import { compareKeys, decodeKey, identifyRow } from "../../machine/tables/keys.t
 import { type Rows, toStoredRow } from "../../machine/tables/rows.ts";
 import { decodeWrites, type Write } from "../../machine/tables/writes.ts";
 import { decodeBackupHead } from "../../recovery/backup-file.ts";
-import { streamBackup, toBasePath } from "../archive/files/bases.ts";
+import { streamBackup } from "../archive/files/base-backup.ts";
+import { toBasePath } from "../archive/files/bases.ts";
 import { openBaseChain, readChain, refuseArchive } from "../archive/reading/chain.ts";
 import type { Located } from "../archive/reading/locate.ts";
 import { findWriteLimit } from "../process/heap.ts";

@@ -3,7 +3,9 @@
 import { isBytes } from "../../lib/base/encoding/bytes.ts";
 import { copyBytes } from "../../lib/base/encoding/copies.ts";
 import { invalidOption, messageOf } from "../../lib/base/errors.ts";
-import { type Context, checkPosition, type Operation } from "./context.ts";
+import type { Context } from "./context.ts";
+import type { Operation } from "./failures.ts";
+import { checkPosition } from "./faults.ts";
 import type { Entry } from "./replica.ts";
 
 /** A failure of the backend, as opposed to one that stops the node. */
@@ -33,7 +35,7 @@ export async function* readPages(
         .catch((cause: unknown) => {
           throw new ReadFailure("read()", { cause });
         });
-      context.onSuccess("read()");
+      context.failures.onSuccess("read()");
       if (next.done) return;
       checkPage(next.value);
       // A page is kept during the reads that check a gap, for which the backend may reuse a buffer.

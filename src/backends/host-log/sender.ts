@@ -5,7 +5,8 @@
 import { Backoff } from "../../lib/base/backoff.ts";
 import { invariant } from "../../lib/base/invariant.ts";
 import type { ProposalOutcome } from "../../log.ts";
-import { type Context, checkPosition, refuseChangedLog } from "./context.ts";
+import type { Context } from "./context.ts";
+import { checkPosition, refuseChangedLog } from "./faults.ts";
 import type { Reader } from "./reader.ts";
 import { type Body, encodeRecord, type LogRecord } from "./record.ts";
 
@@ -85,8 +86,8 @@ export class RecordSender {
     this.#retry.reset();
     // A log that is still slow keeps its longer wait, or the next read would be interrupted too.
     if (this.#context.world.timers.now() - this.#sending.sentAt < SILENCE_MS) this.#silence.reset();
-    this.#context.onSuccess("append()");
-    this.#context.onSuccess("a round trip");
+    this.#context.failures.onSuccess("append()");
+    this.#context.failures.onSuccess("a round trip");
     this.end({ status: "read", outcomes, sentAt: this.#sending.sentAt });
   }
 
@@ -124,7 +125,7 @@ export class RecordSender {
     const append = async () => options.backend.append(sending.bytes);
     const onFailure = (error: unknown): void => {
       // An idle follower appends nothing more, so it would report a late failure indefinitely.
-      if (!this.isIdle) this.#context.onFailure("append()", error);
+      if (!this.isIdle) this.#context.failures.onFailure("append()", error);
       if (sending === this.#sending) sending.appendAt = world.timers.now() + this.#retry.next();
     };
     append()
@@ -142,7 +143,7 @@ export class RecordSender {
     }
     sending.appendAt = Number.POSITIVE_INFINITY;
     this.appendedAt = position;
-    this.#context.onSuccess("append()");
+    this.#context.failures.onSuccess("append()");
     this.#reader.wake();
   }
 }

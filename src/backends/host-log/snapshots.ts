@@ -5,7 +5,8 @@ import { invalidOption, OracleError } from "../../lib/base/errors.ts";
 import { failpoint } from "../../lib/base/failpoints.ts";
 import { HOUR_MS } from "../../lib/platform/format.ts";
 import type { SnapshotView } from "../../log.ts";
-import type { Context, Operation } from "./context.ts";
+import type { Context } from "./context.ts";
+import type { Operation } from "./failures.ts";
 import type { Progress } from "./replica.ts";
 import { decodeSnapshot, encodeState, type Snapshot } from "./snapshot-format.ts";
 
@@ -170,7 +171,7 @@ export class Snapshots {
     const bytes = await this.#call("loadSnapshot", () =>
       this.#context.options.backend.loadSnapshot(),
     );
-    this.#context.onSuccess("loadSnapshot()");
+    this.#context.failures.onSuccess("loadSnapshot()");
     return inspect(bytes ?? undefined);
   }
 
@@ -198,10 +199,10 @@ export class Snapshots {
   async #report<T>(operation: Operation, work: () => Promise<T>): Promise<T> {
     try {
       const result = await work();
-      this.#context.onSuccess(operation);
+      this.#context.failures.onSuccess(operation);
       return result;
     } catch (error) {
-      this.#context.onFailure(operation, error);
+      this.#context.failures.onFailure(operation, error);
       this.#retryAt = this.#context.world.timers.now() + RETRY_MS;
       throw error;
     }

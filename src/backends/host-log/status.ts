@@ -16,7 +16,7 @@ export function describeNode(
   // The status subtracts these numbers to find a node's lag, which gaps would exaggerate.
   const through = options.backend.isConsecutive === true ? position : undefined;
   const role = leadership.role === "leader" ? "leader" : "follower";
-  const problems = [duplicate ?? [], ...failures.values()].flat();
+  const problems = [duplicate ?? [], ...failures.list()].flat();
   return {
     node: options.node,
     clusterId: formatHostLogId(generation),

@@ -1,5 +1,8 @@
 /** `tables changes`, which selects from the history in an archive. */
-import { type Base, formatRanges, readBaseBackup } from "../../app/archive/files/bases.ts";
+
+import { readBaseBackup } from "../../app/archive/files/base-backup.ts";
+import type { Base } from "../../app/archive/files/bases.ts";
+import { formatRanges } from "../../app/archive/files/time-ranges.ts";
 import type { Point } from "../../app/archive/planning/points.ts";
 import { HeapGuard } from "../../app/process/heap-guard.ts";
 import { U64_MAX } from "../../lib/base/encoding/u64.ts";

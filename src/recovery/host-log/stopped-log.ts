@@ -1,6 +1,7 @@
 /** Reads a host's log on which no node runs. A failure of the backend ends the recovery. */
 
-import { type Context, checkPosition } from "../../backends/host-log/context.ts";
+import type { Context } from "../../backends/host-log/context.ts";
+import { checkPosition } from "../../backends/host-log/faults.ts";
 import { readPages } from "../../backends/host-log/pages.ts";
 import {
   decodeRecord,

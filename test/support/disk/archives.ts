@@ -1,5 +1,7 @@
 /** Reads the archives that simulated clusters write to a `FaultyDisk`. */
-import { BASES_FOLDER, listBases } from "../../../src/app/archive/files/bases.ts";
+
+import { listBases } from "../../../src/app/archive/files/base-list.ts";
+import { BASES_FOLDER } from "../../../src/app/archive/files/bases.ts";
 import { parsePoint } from "../../../src/app/archive/planning/points.ts";
 import {
   type ArchivedChange,

@@ -1,6 +1,6 @@
 /** A simulated cluster with two machines and an archive, for scenarios. */
 import { expect } from "vitest";
-import { listBases } from "../../../src/app/archive/files/bases.ts";
+import { listBases } from "../../../src/app/archive/files/base-list.ts";
 import { defineMachine, table } from "../../../src/app/index.ts";
 import { encodeBackup, StateFileReader } from "../../../src/recovery/backup-file.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";

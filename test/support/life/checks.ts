@@ -1,7 +1,8 @@
 /** The rule of the simulation: whatever reports success agrees with the model. */
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
-import { findLostFile, listBases, readBaseBackup } from "../../../src/app/archive/files/bases.ts";
+import { readBaseBackup } from "../../../src/app/archive/files/base-backup.ts";
+import { findLostFile, listBases } from "../../../src/app/archive/files/base-list.ts";
 import type { ArchivedChange } from "../../../src/app/archive/reading/chain.ts";
 import { OracleError } from "../../../src/lib/base/errors.ts";
 import { formatCursor } from "../../../src/machine/feed.ts";

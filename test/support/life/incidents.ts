@@ -1,6 +1,7 @@
 /** The failures, deploys and mistakes that a cluster survives. */
 import assert from "node:assert/strict";
-import { listBases, readBaseBackup } from "../../../src/app/archive/files/bases.ts";
+import { readBaseBackup } from "../../../src/app/archive/files/base-backup.ts";
+import { listBases } from "../../../src/app/archive/files/base-list.ts";
 import { DAY_MS } from "../../../src/lib/platform/format.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { ARCHIVE, copyArchive, listPaths, restore, writeFile } from "../disk/archives.ts";

@@ -5,7 +5,8 @@ import { invariant } from "../../../lib/base/invariant.ts";
 import { parseTime } from "../../../lib/base/time.ts";
 import { isoTime } from "../../../lib/platform/format.ts";
 import { type Cursor, formatCursor, parseCursor } from "../../../machine/feed.ts";
-import { type Archive, formatRanges } from "../files/bases.ts";
+import type { Archive } from "../files/bases.ts";
+import { formatRanges } from "../files/time-ranges.ts";
 
 export type Point =
   | { readonly type: "end" }

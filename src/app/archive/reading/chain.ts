@@ -9,13 +9,8 @@ import {
   formatCursor,
   itemCodec,
 } from "../../../machine/feed.ts";
-import {
-  type Archive,
-  BASES_FOLDER,
-  type Base,
-  type BaseMachine,
-  listSerials,
-} from "../files/bases.ts";
+import { listSerials } from "../files/base-list.ts";
+import { type Archive, BASES_FOLDER, type Base, type BaseMachine } from "../files/bases.ts";
 import { decodeSegment, parseSegmentName, type Segment } from "../files/segments.ts";
 
 export interface ArchivedChange {

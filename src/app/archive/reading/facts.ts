@@ -2,7 +2,8 @@
 import { OracleError } from "../../../lib/base/errors.ts";
 import { guardStorage } from "../../../lib/disk/storage-error.ts";
 import type { Issued } from "../../../recovery/issued.ts";
-import { type Archive, type Base, findLostFile } from "../files/bases.ts";
+import { findLostFile } from "../files/base-list.ts";
+import type { Archive, Base } from "../files/bases.ts";
 import { findBranch, hasSameOrigin, pairFeeds, splitArchives } from "../planning/branches.ts";
 import type { Facts, Source } from "../planning/plan.ts";
 import type { Point } from "../planning/points.ts";

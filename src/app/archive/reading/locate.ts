@@ -4,7 +4,8 @@ import { OracleError } from "../../../lib/base/errors.ts";
 import type { Disk } from "../../../lib/disk/disk.ts";
 import { type Cursor, formatCursor } from "../../../machine/feed.ts";
 import type { Pace } from "../../calls/reads.ts";
-import { type Base, type BaseMachine, findLostFile } from "../files/bases.ts";
+import { findLostFile } from "../files/base-list.ts";
+import type { Base, BaseMachine } from "../files/bases.ts";
 import { describeUncovered, type Point } from "../planning/points.ts";
 import { type ArchivedChange, type Chain, openBaseChain, readChain } from "./chain.ts";
 

@@ -6,7 +6,8 @@
 import { join } from "node:path";
 import { OracleError } from "../../../lib/base/errors.ts";
 import type { Disk } from "../../../lib/disk/disk.ts";
-import { BASES_FOLDER, type Base, listBases } from "../files/bases.ts";
+import { listBases } from "../files/base-list.ts";
+import { BASES_FOLDER, type Base } from "../files/bases.ts";
 import { writeAssignment } from "../files/markers.ts";
 
 /**

@@ -1,7 +1,9 @@
 /** Tracks which bases of a node's archive are complete, and prunes the expired ones. */
 import { OracleError } from "../../../lib/base/errors.ts";
 import type { Logger } from "../../../lib/base/logger.ts";
-import { type Base, findLostFile, formatRanges, listBases, toBasePath } from "../files/bases.ts";
+import { findLostFile, listBases } from "../files/base-list.ts";
+import { type Base, toBasePath } from "../files/bases.ts";
+import { formatRanges } from "../files/time-ranges.ts";
 import { BaseStore, type BaseStoreParts } from "./base-store.ts";
 
 export interface InventoryParts extends BaseStoreParts {

@@ -1,6 +1,7 @@
 /** The option `archive`, `node.archive` and restores to a point, in virtual time. */
 import { describe, expect, test } from "vitest";
-import { listBases, toBasePath } from "../../../../src/app/archive/files/bases.ts";
+import { listBases } from "../../../../src/app/archive/files/base-list.ts";
+import { toBasePath } from "../../../../src/app/archive/files/bases.ts";
 import { parsePoint } from "../../../../src/app/archive/planning/points.ts";
 import { defineMachine, table } from "../../../../src/app/index.ts";
 import { type NodeOptions, resolveOptions } from "../../../../src/app/node/options.ts";

@@ -21,8 +21,8 @@ test("new-version: the migration computes the balances", async () => {
   expect(await exampleOutput("new-version")).toBe("acme owes 1200 in version 2\n");
 });
 
-test("archive-old-rows: only the stored rows are deleted", async () => {
-  expect(await exampleOutput("archive-old-rows")).toBe("stored order-1\nkept order-2\n");
+test("move-old-rows: only the stored rows are deleted", async () => {
+  expect(await exampleOutput("move-old-rows")).toBe("stored order-1\nkept order-2\n");
 });
 
 test("audit-trail: the consumer records a correction with its reason", async () => {

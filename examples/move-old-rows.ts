@@ -3,7 +3,7 @@
  * changed since. A deleted row does not protect against retries, so a repeated order would get a
  * second invoice.
  *
- *     npx tsx examples/archive-old-rows.ts
+ *     npx tsx examples/move-old-rows.ts
  */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -30,7 +30,7 @@ const ledger = defineMachine({
 });
 
 /** @param store must be durable, and replace a row that it has already stored */
-async function archiveYear(
+async function moveYear(
   node: AppNode<{ ledger: typeof ledger }>,
   year: number,
   store: (batch: Batch) => Promise<void>,
@@ -46,12 +46,12 @@ async function archiveYear(
   }
 }
 
-const directory = await mkdtemp(join(tmpdir(), "archive-old-rows-"));
+const directory = await mkdtemp(join(tmpdir(), "move-old-rows-"));
 const node = await startNode({ directory, machines: { ledger }, init: true });
 await node.machines.ledger.issue({ id: "order-1", year: 2026 });
 await node.machines.ledger.issue({ id: "order-2", year: 2027 });
 // A real application writes the batch to its database or bucket here.
-await archiveYear(node, 2026, async (batch) => console.log(`stored ${batch.map(([id]) => id)}`));
+await moveYear(node, 2026, async (batch) => console.log(`stored ${batch.map(([id]) => id)}`));
 console.log(`kept ${await node.read(({ ledger }) => ledger.invoices.keys())}`);
 await node.close();
 await rm(directory, { recursive: true });

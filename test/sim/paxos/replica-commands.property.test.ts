@@ -1,4 +1,22 @@
-/** The property of Multi-Paxos. docs/internals/testing.md describes its cases and checks. */
+/**
+ * The property of Multi-Paxos.
+ *
+ *     npm run properties -- replica-commands
+ *     npm run mutants -- --only replicas:   # plant bugs that it must find
+ *
+ * A case runs up to five real replicas through up to 24 steps, with membership changes, snapshots,
+ * reads, restarts, wrong disks and old messages. After every turn, it compares what each node
+ * believes with its evidence. The faults then end, and the cluster must converge and answer every
+ * request. Set `TRACE_LINES=500` to see more events of a failure.
+ *
+ * A case is an array instead of `fc.commands`, because every step is valid in every state, and an
+ * array replays from its path alone. When a bug survives, add the missing condition or rule to
+ * `replica-commands/`, instead of that bug's schedule.
+ *
+ * The cases have no transport, storage engine or forming, so they do not cover duplicate processes
+ * (I2). They do not reach a staged entry that contradicts another promiser's fact (P6), or a sync
+ * that arrives while a deposed leader downloads a snapshot from before its open proposals (D4).
+ */
 import fc from "fast-check";
 import { property } from "../../support/property.ts";
 import { anyCase, runCase } from "./replica-commands/cases.ts";

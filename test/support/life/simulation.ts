@@ -1,4 +1,19 @@
-/** Simulates the whole life of an application, as a series of incidents and disasters. */
+/**
+ * Simulates the whole life of an application: three nodes with archives go through random failures,
+ * deploys, repairs, drills, erasure and disasters. The operator also makes mistakes, such as rolling
+ * back volumes or omitting archives. The model never reads a message's wording, and checks these
+ * rules:
+ *
+ * - A restore has every command that a node reported as archived before its point.
+ * - No number is issued again that is in a source of the restore, or in a connected member's archive.
+ * - A cluster whose operator made no mistake is never stopped.
+ * - A stopped cluster answers reads, accepts members, and stays stopped until a restore or
+ *   `archive assign`.
+ * - A deleted value leaves every disk within `eraseWithinDays`.
+ *
+ * After a wrong clock, a restore may refuse any time. The model does not restore to times that have
+ * two histories.
+ */
 import { createPrng } from "../../../src/lib/base/prng.ts";
 import { restore } from "../disk/archives.ts";
 import { replaceArchiveVolume } from "./bucket.ts";

@@ -1,4 +1,11 @@
-/** The manual's procedures for a standalone cluster, with slips, compared with the stored outcomes. */
+/**
+ * Runs the manual's procedures for `serve paxos`, `import` and `recover` on simulated machines. Each
+ * case has a slip, such as a skipped stop or a wrong machine, and callers request numbers after every
+ * step. The model does not cover the parsing of options, TLS, DNS or the checks of `tsoracle admin`.
+ *
+ * Some slips look exactly like correct procedures to a node, so `outcomes.txt` records whether a
+ * number repeats or production stops. `verify` checks a sample, and `nightly` all cases.
+ */
 import { describe, expect, test } from "vitest";
 import { isNightly } from "../../../support/seeds.ts";
 import { SEQUENCES, SINGLE_SLIPS } from "./cases.ts";

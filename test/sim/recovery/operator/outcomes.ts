@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 const FILE = new URL("outcomes.txt", import.meta.url);
 const COLUMN_WIDTH = 15;
 const HEADER = `# What production's callers experience when the operator of a standalone cluster makes a slip.
-# docs/internals/testing.md describes the model. Rewrite this file, and review every changed row:
+# operator.test.ts describes the model. Rewrite this file, and review every changed row:
 #
 #     UPDATE=1 npx vitest run sim/recovery/operator
 #

@@ -31,11 +31,11 @@ export class RetiredMachine extends StoredMachine {
    * which would reissue numbers.
    */
   get check(): never {
-    throw this.#refuseHandWritten();
+    throw this.#createHandWrittenError();
   }
 
   get draft(): never {
-    throw this.#refuseHandWritten();
+    throw this.#createHandWrittenError();
   }
 
   override stage(): RestoreSink {
@@ -48,7 +48,7 @@ export class RetiredMachine extends StoredMachine {
         return sink.write(chunk);
       },
       finish: () => {
-        if (isEmpty) throw this.#refuseHandWritten();
+        if (isEmpty) throw this.#createHandWrittenError();
         return sink.finish();
       },
       discard: () => sink.discard(),
@@ -71,11 +71,13 @@ export class RetiredMachine extends StoredMachine {
       decode();
     } catch (error) {
       if (!(error instanceof OracleError)) throw error;
-      throw this.#refuseHandWritten(error instanceof NewerFormat ? ", or has a newer format" : "");
+      throw this.#createHandWrittenError(
+        error instanceof NewerFormat ? ", or has a newer format" : "",
+      );
     }
   }
 
-  #refuseHandWritten(alternative = ""): WrongRelease {
+  #createHandWrittenError(alternative = ""): WrongRelease {
     return new WrongRelease(
       `machine ${this.name} cannot be retired, because it is hand-written${alternative}, and only its code can apply its entries. Keep it in machines. No data was changed`,
     );

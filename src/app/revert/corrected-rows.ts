@@ -8,7 +8,7 @@ import { decodeRow } from "../../machine/tables/indexes.ts";
 import { identifyRow, type Key, toKey } from "../../machine/tables/keys.ts";
 import type { Rows } from "../../machine/tables/rows.ts";
 import type { Write } from "../../machine/tables/writes.ts";
-import { describeValue, refuseArgument } from "./repair.ts";
+import { createArgumentError, describeValue } from "./repair.ts";
 
 /**
  * One row of a correction. `expected` is the whole current row, and `row` is the whole new one.
@@ -34,9 +34,9 @@ const FORMS = ["expected,key,row,table", "delete,expected,key,table", "create,ke
 
 /** @throws OracleError TSO_INVALID_ARGUMENT */
 export function encodeCorrections(given: unknown): readonly WantedRow[] {
-  if (!Array.isArray(given)) throw refuseArgument("correct", "rows", given, "an array");
+  if (!Array.isArray(given)) throw createArgumentError("correct", "rows", given, "an array");
   if (given.length === 0 || given.length > ROWS_MAX) {
-    throw refuseArgument("correct", "the number of rows", given.length, `1 to ${ROWS_MAX}`);
+    throw createArgumentError("correct", "the number of rows", given.length, `1 to ${ROWS_MAX}`);
   }
   return Array.from(given, (each, at) => encodeCorrection(`row ${at + 1}`, each));
 }
@@ -56,7 +56,7 @@ export function resolveTables(
       : row.table;
     if (!active.storedNames.includes(table)) {
       const names = Object.keys(active.state).join(", ");
-      throw refuseArgument("correct", "a table", table, `one of ${names}`);
+      throw createArgumentError("correct", "a table", table, `one of ${names}`);
     }
     const id = identifyRow(table, row.key);
     if (ids.has(id)) {
@@ -103,7 +103,7 @@ function encodeCorrection(name: string, given: unknown): WantedRow {
   if (!hasForm || !hasBothSides || typeof table !== "string") {
     const forms =
       "{ table, key, expected, row }, { table, key, expected, delete: true } or { table, key, create: true, row }";
-    throw refuseArgument("correct", name, given, forms);
+    throw createArgumentError("correct", name, given, forms);
   }
   return {
     table,

@@ -144,7 +144,10 @@ async function send(
     return (await hosted.callBuiltIn(command, input, limits)) as bigint;
   } catch (error) {
     if (!(error instanceof OracleError) || error.refusal?.code !== "conflicts") throw error;
-    throw refuse("conflicts", "a concurrent command has changed a row, or taken its unique value");
+    throw createRefusalError(
+      "conflicts",
+      "a concurrent command has changed a row, or taken its unique value",
+    );
   }
 }
 
@@ -158,14 +161,14 @@ function checkExpected(scope: Scope, rows: readonly WantedRow[]): void {
     return `${nameRow(each)} is ${isSameRow(current, each.row) ? "already " : ""}${value}`;
   });
   const count = counted(differing.length, "row is", "rows are");
-  throw refuse("conflicts", `${count} not as expected: ${shown.join("; ")}`);
+  throw createRefusalError("conflicts", `${count} not as expected: ${shown.join("; ")}`);
 }
 
 function checkShapes(scope: Scope, rows: readonly WantedRow[]): void {
   for (const each of rows) {
     const difference = findNewShape(each, scope.read(each.table));
     if (difference === undefined) continue;
-    throw refuse(
+    throw createRefusalError(
       "shape",
       `in ${nameRow(each)}, ${difference}. Give the whole row with the types of its table, or use acceptNewShape (--accept-new-shape)`,
     );
@@ -176,6 +179,6 @@ function readRow(scope: Scope, { table, key }: WantedRow): string | undefined {
   return scope.read(table).get(key);
 }
 
-function refuse(code: string, reason: string): OracleError {
+function createRefusalError(code: string, reason: string): OracleError {
   return new OracleError("TSO_COMMAND_REFUSED", `cannot correct: ${reason}`, { refusal: { code } });
 }

@@ -17,7 +17,7 @@ import { decodeWrites, type Write } from "../../machine/tables/writes.ts";
 import { decodeBackupHead } from "../../recovery/backup-file.ts";
 import { streamBackup } from "../archive/files/base-backup.ts";
 import { toBasePath } from "../archive/files/bases.ts";
-import { openBaseChain, readChain, refuseArchive } from "../archive/reading/chain.ts";
+import { createArchiveError, openBaseChain, readChain } from "../archive/reading/chain.ts";
 import type { Located } from "../archive/reading/locate.ts";
 import { findWriteLimit } from "../process/heap.ts";
 import type { Source } from "./history.ts";
@@ -115,7 +115,7 @@ async function streamBase(
         await sink.write(chunk);
       } else if (decodeBackupHead(chunk).entry !== base.entry) {
         const path = toBasePath(root, base.serial, "backup");
-        throw refuseArchive(path, "it is another backup than its range file describes");
+        throw createArchiveError(path, "it is another backup than its range file describes");
       }
       isHead = false;
       await pace();

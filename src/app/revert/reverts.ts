@@ -7,9 +7,9 @@ import { describeHang, type QueuedDisk } from "../archive/files/queued-disk.ts";
 import { ConsumerPace } from "./consumer-pace.ts";
 import {
   checkOptions,
+  createArgumentError,
   type RepairableMachine,
   type RepairParts,
-  refuseArgument,
 } from "./repair.ts";
 import type { RevertOptions, RevertResult } from "./result.ts";
 import { RevertRun } from "./run.ts";
@@ -41,12 +41,12 @@ export class Reverts {
     const limits = callLimits(options, LIMITS);
     const cursor = parseCursor(given);
     if (cursor === undefined) {
-      throw refuseArgument("revert", "the cursor", given, "that of a change");
+      throw createArgumentError("revert", "the cursor", given, "that of a change");
     }
     const root = options.archive ?? this.#parts.archive?.directory;
     if (typeof root !== "string" || root === "") {
       const expected = "a directory, unless startNode has the option archive";
-      throw refuseArgument("revert", "archive", root, expected);
+      throw createArgumentError("revert", "archive", root, expected);
     }
     if (this.#isRunning) {
       throw new OracleError("TSO_OVERLOADED", "this node is already running a revert");

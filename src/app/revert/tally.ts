@@ -39,7 +39,7 @@ export class Tally {
   }
 }
 
-export function refuseConflicts(result: RevertResult): OracleError {
+export function createConflictsError(result: RevertResult): OracleError {
   const { command, conflicts, conflictCount, alreadyRestored } = result;
   const earlier =
     alreadyRestored === 0
@@ -56,7 +56,7 @@ export function refuseConflicts(result: RevertResult): OracleError {
   );
 }
 
-export function refuseGaps({ command, numbers }: RevertResult): OracleError {
+export function createGapsError({ command, numbers }: RevertResult): OracleError {
   const first = numbers
     .slice(0, CONFLICTS_MAX.inMessage)
     .map(({ key, start, count }) => `${count} from ${start} of ${JSON.stringify(key)}`);

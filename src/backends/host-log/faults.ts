@@ -15,7 +15,7 @@ export function checkPosition(operation: string, position: number): void {
   );
 }
 
-export function refuseChangedLog(evidence: string): OracleError {
+export function createChangedLogError(evidence: string): OracleError {
   return new OracleError(
     "TSO_STORAGE",
     `${evidence}. The log has lost or reordered entries, or is not the one of the snapshot. This node has stopped, because it could repeat numbers. ${RECOVERY_ADVICE}`,

@@ -6,7 +6,7 @@ import { Backoff } from "../../lib/base/backoff.ts";
 import { invariant } from "../../lib/base/invariant.ts";
 import type { ProposalOutcome } from "../../log.ts";
 import type { Context } from "./context.ts";
-import { checkPosition, refuseChangedLog } from "./faults.ts";
+import { checkPosition, createChangedLogError } from "./faults.ts";
 import type { Reader } from "./reader.ts";
 import { type Body, encodeRecord, type LogRecord } from "./record.ts";
 
@@ -137,7 +137,7 @@ export class RecordSender {
     checkPosition("append", position);
     if (position <= sending.after) {
       if (this.#reader.isMatched) this.#context.tail = "lost";
-      throw refuseChangedLog(
+      throw createChangedLogError(
         `a new entry received position ${position}, although the log had reached position ${sending.after}. ${MOVE_ADVICE}`,
       );
     }

@@ -74,13 +74,15 @@ function findIndex({ catalog: { indexes } }: MachineState, query: IndexQuery): I
       `table ${table} has no index ${JSON.stringify(name)}. Indexes: ${all.map((each) => each.name).join(", ") || "none"}`,
     );
   }
-  const refuse = (reason: string): Error =>
+  const createIndexError = (reason: string): Error =>
     new ExitError(EXIT.failed, `index ${name} of table ${table} ${reason}`);
-  if (other !== undefined) throw refuse("has two definitions: export after the rollout has ended");
+  if (other !== undefined) {
+    throw createIndexError("has two definitions: export after the rollout has ended");
+  }
   const problem = findProblem(indexes, index.id);
-  if (problem !== undefined) throw refuse(`could not be built: ${problem}`);
+  if (problem !== undefined) throw createIndexError(`could not be built: ${problem}`);
   if (!indexes.some(({ id, build }) => id === index.id && build === undefined)) {
-    throw refuse("is not built yet: export a later state, or omit --index");
+    throw createIndexError("is not built yet: export a later state, or omit --index");
   }
   return index;
 }

@@ -99,14 +99,14 @@ export class AccessControl {
   admit(call: Attempt, method: string, rule: Exclude<RuleName, "open">): User | Refused {
     if (this.#rules === undefined) return UNRESTRICTED;
     const found = this.#identify(this.#rules, call.caller);
-    if (!(found instanceof User)) return this.#refuse(call, method, found);
+    if (!(found instanceof User)) return this.#createRefusal(call, method, found);
     if (rule === "user" || found.meets[rule]) return found;
     return this.deny(call, method, found, `call ${method}, which needs the right ${NEEDS[rule]}`);
   }
 
   /** Counts and logs that `user` may not do `what`. It must name nothing but the caller's input. */
   deny(call: Attempt, method: string, user: User, what: string): Refused {
-    return this.#refuse(call, method, {
+    return this.#createRefusal(call, method, {
       user,
       details: `${DENIED_USER}${user.name}" may not ${what}`,
     });
@@ -178,7 +178,7 @@ export class AccessControl {
     return rules.findByToken(token) ?? { details: "the token is not in the server's access rules" };
   }
 
-  #refuse({ caller }: Attempt, method: string, { user, details }: Rejection): Refused {
+  #createRefusal({ caller }: Attempt, method: string, { user, details }: Rejection): Refused {
     const code = user === undefined ? Status.UNAUTHENTICATED : Status.PERMISSION_DENIED;
     const refused = failed(code, details);
     const name = user?.name ?? "";

@@ -83,7 +83,7 @@ export function planSources(facts: Facts, goal: Goal): Plan | Refused {
   const ranked = rankBranches(facts.archives);
   const [freshest] = ranked;
   if (freshest === undefined) {
-    return refuse(
+    return createRefusal(
       `the archives end in different clusters or branches, and none of them has replaced all the others: ${facts.archives.map(describeReach).join("; ")}. One may be a drill or another deployment. Specify only the archives of the cluster to restore. If they share a folder, copy it without the others' range files. Nothing was changed`,
     );
   }
@@ -94,7 +94,7 @@ export function planSources(facts: Facts, goal: Goal): Plan | Refused {
       bases.includes(newest) && bases.some((base) => hasDiverged(facts, base, newest)),
   );
   if (rivals.length > 0 && until.type !== "cursor") {
-    return refuse(
+    return createRefusal(
       `the archives have diverged, because their cluster has run on older data: ${rivals.map(describeReach).join("; ")}. Choose one by setting until (--until) to a time that only it covers. Nothing was changed`,
     );
   }
@@ -104,7 +104,7 @@ export function planSources(facts: Facts, goal: Goal): Plan | Refused {
     steps.push(...begun.map(({ newest }) => planStep(facts, goal, newest)));
     if (steps.length === 0) steps.push(...ranked.map(planFileStep));
   }
-  if (steps.length === 0) return refuse(describeUncovered(facts.archives, until));
+  if (steps.length === 0) return createRefusal(describeUncovered(facts.archives, until));
   const conflicts = listConflicts(facts, toIdentity(freshest.newest));
   return accept(
     facts,
@@ -159,7 +159,7 @@ function planDisk(facts: Facts, { origin, earlier, entry }: Inheritance): Plan |
     return !hasAcceptances(earlier, newest) || (newest.entry > entry && !isGivenUp);
   });
   if (fresher === undefined || conflicts.length > 0) return accept(facts, [], conflicts);
-  return refuse(
+  return createRefusal(
     `the archive ${fresher.root} has a base backup of ${isoTime(fresher.newest.fromMs)}, which is newer than this disk`,
   );
 }
@@ -242,6 +242,6 @@ function accept(facts: Facts, steps: readonly Step[], conflicts: Plan["conflicts
   return { status: "planned", steps, issued: combineIssued(facts.issued), seen, conflicts };
 }
 
-function refuse(reason: string): Refused {
+function createRefusal(reason: string): Refused {
   return { status: "refused", reason };
 }

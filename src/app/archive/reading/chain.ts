@@ -84,9 +84,9 @@ export async function* readChain(chain: Chain): AsyncGenerator<ArchivedChange> {
     const { path } = segment;
     const { records, isShort } = await readRecords(chain, segment, end);
     for (const { seed, after, items } of records) {
-      if (seed !== chain.seed) throw refuseArchive(path, OTHER_HISTORY);
+      if (seed !== chain.seed) throw createArchiveError(path, OTHER_HISTORY);
       if (after.position > end.position) {
-        throw refuseArchive(
+        throw createArchiveError(
           path,
           `${describeGap(end, after.position)}. Add the files that have them, or use a later backup`,
         );
@@ -104,14 +104,14 @@ export async function* readChain(chain: Chain): AsyncGenerator<ArchivedChange> {
       if (end.position === through?.position) break;
     }
     if (isShort && end.position !== through?.position) {
-      throw refuseArchive(
+      throw createArchiveError(
         path,
         `the file is missing or truncated. Put it back, or restore to a point before it, which follows ${formatCursor(end)}`,
       );
     }
   }
   if (through !== undefined && formatCursor(end) !== formatCursor(through)) {
-    throw refuseArchive(
+    throw createArchiveError(
       directory,
       `it ends at ${formatCursor(end)} instead of ${formatCursor(through)}`,
     );
@@ -163,7 +163,7 @@ async function readRecords(chain: Chain, segment: Chain["segments"][number], end
   const { records, tornBytes } = decodeSegment(path, bytes.subarray(0, listed));
   if (listed !== undefined && bytes.length < listed) return { records, isShort: true };
   if (listed !== undefined && tornBytes > 0) {
-    throw refuseArchive(path, "its last record is damaged");
+    throw createArchiveError(path, "its last record is damaged");
   }
   // The archiver has repeated the torn record of any earlier segment.
   if (tornBytes > 0 && segment === chain.segments.at(-1)) {
@@ -177,10 +177,12 @@ async function readRecords(chain: Chain, segment: Chain["segments"][number], end
 
 function checkOverlap(chain: Chain, path: string, cursor: Cursor, end: Cursor): void {
   const isOld = cursor.position <= chain.from.position;
-  if (isOld && chain.agreesWithBackup?.(cursor) === false) throw refuseArchive(path, OTHER_HISTORY);
+  if (isOld && chain.agreesWithBackup?.(cursor) === false) {
+    throw createArchiveError(path, OTHER_HISTORY);
+  }
   if (cursor.position !== end.position || cursor.hash === end.hash) return;
-  if (isOld) throw refuseArchive(path, OTHER_HISTORY);
-  throw refuseArchive(
+  if (isOld) throw createArchiveError(path, OTHER_HISTORY);
+  throw createArchiveError(
     path,
     `it does not continue from ${formatCursor(end)}. Do not mix the files of different histories`,
   );
@@ -190,7 +192,7 @@ function describeGap(end: Cursor, through: number): string {
   return `changes ${end.position + 1} to ${through} are missing`;
 }
 
-export function refuseArchive(path: string, reason: string): OracleError {
+export function createArchiveError(path: string, reason: string): OracleError {
   return new OracleError(
     "TSO_WRONG_FORMAT",
     `cannot apply the archive ${path}: ${reason}. Nothing was changed`,

@@ -8,7 +8,7 @@ import { findBranch, hasSameOrigin, pairFeeds, splitArchives } from "../planning
 import type { Facts, Source } from "../planning/plan.ts";
 import type { Point } from "../planning/points.ts";
 import { openBaseChain, readCursorAt } from "./chain.ts";
-import { locateChange, refuseEmpty } from "./locate.ts";
+import { createEmptyArchiveError, locateChange } from "./locate.ts";
 import { readFolderIssued } from "./numbers.ts";
 import type { ReplayOptions } from "./replay.ts";
 
@@ -23,7 +23,7 @@ export async function readFacts(
   for (const folder of folders) {
     const { disk, root } = folder;
     const needsBase = backup === undefined || folders.length > 1;
-    if (needsBase && folder.bases.length === 0) throw refuseEmpty(root);
+    if (needsBase && folder.bases.length === 0) throw createEmptyArchiveError(root);
     for (const bases of splitArchives(folder.bases)) {
       archives.push(...bases.slice(-1).map((newest) => ({ disk, root, bases, newest })));
     }

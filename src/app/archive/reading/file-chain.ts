@@ -4,7 +4,13 @@
 import { join } from "node:path";
 import { type Cursor, formatCursor } from "../../../machine/feed.ts";
 import type { Archive, Base } from "../files/bases.ts";
-import { type Chain, listDirectory, listOwnSegments, readIntact, refuseArchive } from "./chain.ts";
+import {
+  type Chain,
+  createArchiveError,
+  listDirectory,
+  listOwnSegments,
+  readIntact,
+} from "./chain.ts";
 
 /** Where a backup file ends in the feed of one machine. */
 interface FileEnd {
@@ -41,7 +47,7 @@ export async function openFileChain(
   let end = from;
   for await (const { cursor } of readIntact(chain)) end = cursor;
   if (through !== undefined && formatCursor(end) === formatCursor(through)) return chain;
-  throw refuseArchive(
+  throw createArchiveError(
     directory,
     `the backup file is from cluster ${clusterId}, and its changes do not lead to those of cluster ${target.clusterId}, which is another history. Omit the file, because the archive has its own base backups`,
   );

@@ -26,7 +26,7 @@ export async function locateChange(
   cursor: Cursor,
   pace?: Pace,
 ): Promise<Located> {
-  if (bases.length === 0) throw refuseEmpty(root);
+  if (bases.length === 0) throw createEmptyArchiveError(root);
   let damage: unknown;
   // A base that has lost a file can still restore the points before that file.
   const { complete, incomplete } = await splitByCompleteness(disk, root, bases.toReversed());
@@ -125,7 +125,7 @@ async function splitByCompleteness(disk: Disk, root: string, bases: readonly Bas
   return { complete, incomplete };
 }
 
-export function refuseEmpty(root: string): OracleError {
+export function createEmptyArchiveError(root: string): OracleError {
   return new OracleError(
     "TSO_WRONG_FORMAT",
     `${root} has no base backup. Check the mount, and specify the directory of the option archive. An archive of node.archive needs a backup file too`,

@@ -7,7 +7,7 @@ import { type CommandItem, formatCursor } from "../../../machine/feed.ts";
 import type { Base } from "../files/bases.ts";
 import { hasSize } from "../files/segments.ts";
 import type { Point } from "../planning/points.ts";
-import { type Chain, readIntact, refuseArchive } from "./chain.ts";
+import { type Chain, createArchiveError, readIntact } from "./chain.ts";
 import { findCut } from "./locate.ts";
 
 /** Where the whole records of one machine end. */
@@ -51,7 +51,7 @@ export async function cutBase(base: Base, listed: readonly Chain[], until: Point
   const isBeforeAll =
     cut !== undefined && ends.every(({ last }) => last !== undefined && cut <= last.timestamp);
   if (isBeforeAll) return { chains, cut };
-  if (until.type !== "time" || until.ms > earliest.throughMs) throw refuseShort(earliest);
+  if (until.type !== "time" || until.ms > earliest.throughMs) throw createShortCopyError(earliest);
   // A missing command can have the same time as the last whole one, and others can depend on it.
   const limits = ends.map(({ last }) => (last?.timestamp ?? 0n) + 1n);
   let lowest = cut;
@@ -66,10 +66,10 @@ async function findShortSegment({ disk, segments }: Chain): Promise<string | und
   return undefined;
 }
 
-function refuseShort({ path, cursor, last, throughMs }: ShortEnd): OracleError {
+function createShortCopyError({ path, cursor, last, throughMs }: ShortEnd): OracleError {
   // The time of a base is read after its snapshot, and commands continue meanwhile.
   const caveat = last === undefined ? ". Commands from just before that time may be missing" : "";
-  return refuseArchive(
+  return createArchiveError(
     path,
     `the file is missing or truncated. Put it back, or restore through the last whole record, ${cursor}, by setting until (--until) to ${isoTime(throughMs)}${caveat}`,
   );

@@ -122,7 +122,7 @@ try {
   }
   console.log();
   heading(["growth with 1,000 requests", ...nameFigures("KiB"), ""]);
-  for (const each of measured) if (!check(each)) process.exitCode = 1;
+  for (const each of measured) if (!reportGrowth(each)) process.exitCode = 1;
 } finally {
   for (const child of children.reverse()) await stop(child);
   rmSync(place, { recursive: true, force: true });
@@ -251,7 +251,7 @@ function show(minutes: number, { name, samples }: Measured): void {
 }
 
 /** Prints the growth of each resource, and returns whether all of them are flat. */
-function check({ name, limits, samples }: Measured): boolean {
+function reportGrowth({ name, limits, samples }: Measured): boolean {
   const growth = FIGURES.map((figure) =>
     growthOf(samples.map((each) => ({ requests: each.requests, value: each[figure] }))),
   );

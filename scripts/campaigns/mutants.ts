@@ -64,7 +64,7 @@ function runMutants(): void {
     const survivors: string[] = [];
     for (const [index, mutant] of mutants.entries()) {
       console.log(`${first + index}/${selected.length} ${mutant.name}`);
-      if (!checkMutant(mutant, intact, silenced)) survivors.push(mutant.name);
+      if (!isKilledByAllRuns(mutant, intact, silenced)) survivors.push(mutant.name);
     }
     for (const name of survivors) console.log(`ALIVE: ${name}`);
     console.log(`${mutants.length - survivors.length} of ${mutants.length} mutants were killed`);
@@ -75,7 +75,7 @@ function runMutants(): void {
 }
 
 /** Returns whether every required run killed the mutant. */
-function checkMutant(mutant: Mutant, intact: Copy, silenced: Copy): boolean {
+function isKilledByAllRuns(mutant: Mutant, intact: Copy, silenced: Copy): boolean {
   const { needsAssertions = false, failures } = mutant;
   if (!needsAssertions && !report("without assertions", () => kill(mutant, silenced))) return false;
   // If no silenced assertion failed, a run with assertions would take exactly the same steps.

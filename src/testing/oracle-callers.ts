@@ -245,8 +245,8 @@ export class OracleCallers {
    * @returns the violations, and `undecided` if the search for unanswered requests that explain the
    * gaps of a sequence hit its limit. An undecided result is neither a violation nor a pass.
    */
-  check(): { readonly violations: readonly object[]; readonly undecided: boolean } {
-    const found = this.#history.check();
+  findViolations(): { readonly violations: readonly object[]; readonly undecided: boolean } {
+    const found = this.#history.findViolations();
     const violations = found.filter(({ type }) => type !== "undecided");
     return {
       violations: [...this.#beyondHighWater, ...violations],

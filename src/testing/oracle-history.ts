@@ -69,7 +69,7 @@ export class OracleHistory {
    * violation: the search for unanswered requests that explain the gaps of a sequence hit its
    * limit.
    */
-  check(): readonly { readonly type: string }[] {
+  findViolations(): readonly { readonly type: string }[] {
     const { timestamps, epochs, safePoints, sequences, sequenceReads, leases } = this;
     return [
       ...checkTimestampOrder(timestamps),

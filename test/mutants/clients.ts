@@ -215,8 +215,8 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: DRAFT,
-        find: "this.#checkRoom(user, OPENING_SHARE)",
-        replace: "this.#checkRoom(user, 1)",
+        find: "this.#findLackOfRoom(user, OPENING_SHARE)",
+        replace: "this.#findLackOfRoom(user, 1)",
       },
     ],
     tests: SESSIONS,

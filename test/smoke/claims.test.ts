@@ -128,5 +128,5 @@ test(`${KILLS} kills and ${CUTS} cut connections: every number belongs to exactl
   isOver = true;
   await running;
   proxy.close();
-  expect(claimants.check(), `SEED=${seed}`).toEqual([]);
+  expect(claimants.findViolations(), `SEED=${seed}`).toEqual([]);
 });

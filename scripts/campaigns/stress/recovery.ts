@@ -54,7 +54,7 @@ export interface RecoveryHistory {
   readonly waitedMs: (from: bigint, to: bigint) => number;
 }
 
-export function checkRecovery(fault: FaultTimes, history: RecoveryHistory): Recovery {
+export function findRecoveryViolations(fault: FaultTimes, history: RecoveryHistory): Recovery {
   const { name, endedAt, quietUntil } = fault;
   const causedMs = (from: bigint, to: bigint): number =>
     msBetween(from, to) - history.waitedMs(from, to);

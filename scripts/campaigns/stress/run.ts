@@ -8,7 +8,12 @@ import { changeAnswers, changeRecovery } from "./injections.ts";
 import { ChangingMembers } from "./members.ts";
 import { Meter, type Second } from "./meter.ts";
 import { StressedNodes, type StruckNodes } from "./nodes.ts";
-import { checkRecovery, type FaultTimes, type Recovery, type RecoveryHistory } from "./recovery.ts";
+import {
+  type FaultTimes,
+  findRecoveryViolations,
+  type Recovery,
+  type RecoveryHistory,
+} from "./recovery.ts";
 import { type Fault, hasNewMembers, leavesMajority, QUIET_MS, type Schedule } from "./schedule.ts";
 
 const LOAD = { processes: 2, callers: 24, progress: 40 };
@@ -54,7 +59,9 @@ export async function runSchedule(
       () => [],
       (error: unknown) => [messageOf(error)],
     );
-    const result = await stress.check(errors, injected, (from, to) => waits.between(from, to));
+    const result = await stress.findViolations(errors, injected, (from, to) =>
+      waits.between(from, to),
+    );
     if (result.violations.length > 0 && injected.length === 0) run.save();
     return result;
   } finally {
@@ -97,7 +104,7 @@ class Stress {
   }
 
   /** Stops the load and checks the history. */
-  async check(
+  async findViolations(
     errors: readonly unknown[],
     injected: readonly string[],
     waitedMs: RecoveryHistory["waitedMs"],
@@ -107,7 +114,7 @@ class Stress {
     const { seen } = this.#run;
     for (const { grants } of seen) grants.splice(0, grants.length, ...grants.map(inRealTime));
     for (const one of seen.slice(0, 1)) changeAnswers(injected, one);
-    const told = await this.#run.check().catch((error: unknown) => [messageOf(error)]);
+    const told = await this.#run.findViolations().catch((error: unknown) => [messageOf(error)]);
     this.#meter.read(seen);
     const faults = this.#faults.map(
       (fault, index): FaultTimes => ({
@@ -126,7 +133,7 @@ class Stress {
         name: fault.name,
         fromS: this.#secondsAt(fault.beganAt),
         toS: this.#secondsAt(fault.endedAt),
-        ...checkRecovery(fault, recovery),
+        ...findRecoveryViolations(fault, recovery),
       }),
     );
     return {

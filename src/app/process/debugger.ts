@@ -7,7 +7,7 @@ const warned = new WeakSet<Logger>();
  * Whether time limits must be lifted, because they would count a pause at a breakpoint. Node does
  * not report whether a debugger has connected to the open port, so each logger is warned once.
  */
-export function checkDebugger(logger: Logger): boolean {
+export function mustLiftTimeLimits(logger: Logger): boolean {
   if (!isInspectorOpen()) return false;
   if (!warned.has(logger)) {
     warned.add(logger);

@@ -15,7 +15,7 @@ type Flags = Pick<ServePaxosFlags, "requireData" | "dataDir" | "join" | "moveFro
  * disk counts as data, because its cluster may already have formed with it as a voter (rule I7).
  * @throws ExitError if the node cannot join either
  */
-export function checkRequiredData(
+export function findMissingData(
   flags: Flags,
   { founding }: Pick<LogStorage, "founding">,
   logger: Logger,
@@ -30,7 +30,7 @@ export function checkRequiredData(
 /**
  * Refuses an empty directory before the storage creates files in it, which would be in the way of a
  * restore or a move.
- * @throws ExitError if `checkRequiredData` would refuse the new directory
+ * @throws ExitError if `findMissingData` would refuse the new directory
  */
 export async function checkBeforeCreating(flags: Flags, disk: Disk): Promise<void> {
   const { requireData, dataDir, join, moveFrom } = flags;

@@ -14,7 +14,7 @@ interface Offset {
 }
 
 /** Returns a note if the clock of this node is certainly behind that of another one. */
-export function checkClock(
+export function findClockProblems(
   response: NodeResponse,
   all: readonly NodeResponse[],
 ): readonly Finding[] {

@@ -21,7 +21,7 @@ import {
   warning,
 } from "../../server/findings/finding.ts";
 import { reaches } from "../../server/findings/leader.ts";
-import { checkLag, reportNotStoring } from "../../server/findings/members.ts";
+import { findLagProblems, reportNotStoring } from "../../server/findings/members.ts";
 import { diagnoseOutage } from "../../server/findings/outage.ts";
 import { reportStoreError } from "../../server/findings/readiness.ts";
 import {
@@ -32,7 +32,7 @@ import {
 } from "../../server/findings/verdict.ts";
 import { qualifySummary } from "../../server/rpc/machine-diagnosis.ts";
 import type { NodeResponse } from "../remote/leader-calls.ts";
-import { checkClock } from "./clocks.ts";
+import { findClockProblems } from "./clocks.ts";
 import { mergeFindings, type ReportedFinding } from "./merge-findings.ts";
 import { readFindings } from "./node-findings.ts";
 
@@ -219,10 +219,10 @@ function listReported(
     );
   }
   if (node !== undefined) {
-    added.push(...checkLag(node, lagOf(cluster, node) ?? 0));
+    added.push(...findLagProblems(node, lagOf(cluster, node) ?? 0));
     if (stalled.includes(node)) added.push(reportNotStoring(node));
   }
-  added.push(...checkClock(response, cluster.responded));
+  added.push(...findClockProblems(response, cluster.responded));
   return [...added, ...readFindings(status)].map((finding) => ({ ...finding, by, status }));
 }
 

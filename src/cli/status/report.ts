@@ -15,7 +15,7 @@ import { formatSize, formatSmallSize } from "../../lib/platform/format.ts";
 import type { Finding, FindingCode } from "../../server/findings/finding.ts";
 import { formatColumns } from "../io/columns.ts";
 import type { NodeResponse } from "../remote/leader-calls.ts";
-import { checkClock } from "./clocks.ts";
+import { findClockProblems } from "./clocks.ts";
 import { type ClusterReport, isWaiting, type NodeReport, type SeenStore } from "./health.ts";
 import { formatArchives, formatMachines, formatMemory, selectMachines } from "./machines.ts";
 import { readFindings } from "./node-findings.ts";
@@ -56,7 +56,7 @@ function nodeDocument(
   const { endpoint } = response;
   if (response.type === "unreachable") return { endpoint, node, problem: response.problem };
   const { role, log, store, certificates, ...status } = response.status;
-  const findings = [...readFindings(response.status), ...checkClock(response, responses)];
+  const findings = [...readFindings(response.status), ...findClockProblems(response, responses)];
   return {
     endpoint,
     node,

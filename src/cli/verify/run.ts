@@ -11,7 +11,7 @@ import type { LoadPlan } from "./load.ts";
 import { LoadProcesses } from "./load-processes.ts";
 import { LeaseProbe, probeNode, probeRefusals } from "./probes.ts";
 import { type BlockSizes, blockSizes, largestBlock } from "./rules/block-sizes.ts";
-import { checkHistory } from "./rules/check-history.ts";
+import { findHistoryViolations } from "./rules/check-history.ts";
 import { type Call, type Finding, RUNS_KEY } from "./rules/history.ts";
 
 export interface VerifyOptions {
@@ -81,7 +81,7 @@ export async function verify(options: VerifyOptions): Promise<Verified> {
       timer = setTimeout(end, durationMs);
     }, end);
     const findings = (isPartial: boolean): readonly Finding[] =>
-      checkHistory({ ...options, calls, blocks, isPartial });
+      findHistoryViolations({ ...options, calls, blocks, isPartial });
     await probe(caller, lease, options, blocks.own, over.signal, () =>
       options.onProgress(findings(true), calls.length),
     );

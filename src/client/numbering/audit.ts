@@ -96,7 +96,11 @@ export async function auditSequence(
   for await (const { claim, first } of client.listClaims(key)) claims.set(claim, first);
 
   const claimed = new Set(claims.values());
-  const { problems, ...found } = checkRows(rows, claims, (n) => n >= after.next || claimed.has(n));
+  const { problems, ...found } = findRowProblems(
+    rows,
+    claims,
+    (n) => n >= after.next || claimed.has(n),
+  );
   const ids = new Set(rows.map(({ id }) => id));
   for (const [id, number] of claims) {
     if (number < before.next && !ids.has(id)) {
@@ -114,7 +118,7 @@ export async function auditSequence(
 }
 
 /** @param isUnavailable Whether a number cannot belong to a row that has no claim. */
-function checkRows(
+function findRowProblems(
   rows: readonly Row[],
   claims: ReadonlyMap<string, bigint>,
   isUnavailable: (number: bigint) => boolean,

@@ -53,7 +53,7 @@ export function parseValue(what: string, text: string): unknown {
     depthMax: DEPTH_MAX + 2,
     tooDeep: `values are nested more than ${DEPTH_MAX} levels deep`,
     describeRepeat: (name) => `the field ${quote(name)} appears twice`,
-    checkNumber,
+    findNumberProblem,
     createError: (problem, place) => malformed(what, `${place}: ${problem}`),
   });
   return untag(what, tagged);
@@ -118,7 +118,7 @@ function readBytes(text: string): Uint8Array | undefined {
  * Accepts a number only if printing it again can give the same digits. Beyond 2^53, it needs an
  * exponent. A few such integers do survive, but accepting them would let IDs fail at random.
  */
-function checkNumber(literal: string, value: number): string | undefined {
+function findNumberProblem(literal: string, value: number): string | undefined {
   if (literal === formatNumber(value)) return undefined;
   if (isImprecise(value) && !/e/i.test(literal)) {
     const digits = /^-?\d{1,20}$/.test(literal) ? literal : "42";

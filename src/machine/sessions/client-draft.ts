@@ -95,7 +95,7 @@ export class ClientDraft {
    */
   admitCall({ user, heldBytes }: DraftSession): Admission {
     if (heldBytes >= HELD_BYTES_MAX) return { status: "postponed" };
-    const failure = this.#checkRoom(user, 1);
+    const failure = this.#findLackOfRoom(user, 1);
     if (failure === undefined) return { status: "admitted" };
     return heldBytes > 0 ? { status: "postponed" } : { status: "refused", failure };
   }
@@ -113,7 +113,7 @@ export class ClientDraft {
       return toResult(undefined);
     }
     const { clusterId, user } = input;
-    const failure = this.#checkRoom(user, OPENING_SHARE);
+    const failure = this.#findLackOfRoom(user, OPENING_SHARE);
     if (failure !== undefined) return failure;
     const id = createClientId(clusterId, timestamp);
     this.#opened.push({ id, user });
@@ -131,7 +131,7 @@ export class ClientDraft {
    * Returns a failure if the user has no room. A user may take half of what the others leave, so
    * there is always room for another one.
    */
-  #checkRoom(user: string, usable: number): Failure | undefined {
+  #findLackOfRoom(user: string, usable: number): Failure | undefined {
     const own = this.#stored.bytesOf(user) + (this.#growthByUser.get(user) ?? 0);
     const others = this.#stored.bytes + this.#growth - own;
     const share = Math.max(0, Math.floor((usable * (this.#roomBytes - others)) / 2));

@@ -29,7 +29,7 @@ export class LeaderChecks {
     this.#byCommit = byCommit;
   }
 
-  check(epoch: Epoch): Promise<boolean> {
+  confirm(epoch: Epoch): Promise<boolean> {
     if (this.#joinable?.epoch !== epoch) {
       this.#settle(
         this.#filterWaiting((check) => check.epoch !== epoch),

@@ -19,7 +19,7 @@ export interface AddressContext {
   readonly storageId: string;
 }
 
-export async function checkAddress(
+export async function probeAddress(
   { transport, members, storageId: own }: AddressContext,
   { id, storageId, address: current }: Member,
   address: string,

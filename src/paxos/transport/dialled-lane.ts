@@ -201,7 +201,7 @@ export class DialledLane implements DialOwner {
   checkForStall(control: DialledLane): void {
     if (!control.#isOpen) return;
     const stream = this.#isOpen ? this.#stream : undefined;
-    const verdict = this.#stallDetector.check(
+    const verdict = this.#stallDetector.findVerdict(
       this.#context.timers.now(),
       stream === undefined ? 0 : stream.awaitedBytes,
       control === this ? undefined : control.#stream,

@@ -46,7 +46,7 @@ export function peerContext(tls: PeerTls): SecureContext {
 /**
  * Returns why the other end's certificate is rejected, or `undefined` if a trusted CA signed it.
  */
-export function checkIssuer(socket: TLSSocket): string | undefined {
+export function findIssuerProblem(socket: TLSSocket): string | undefined {
   // Check this first, because Node treats a resumed session without a certificate as authorized.
   if (socket.getPeerCertificate()?.raw === undefined) {
     return `it showed no certificate: it needs ${PEER_USE.cert}`;
@@ -60,7 +60,10 @@ export function checkIssuer(socket: TLSSocket): string | undefined {
 /**
  * Returns why the other end's certificate is not valid for `host`, or `undefined` if it is valid.
  */
-export function checkHostName(certificate: PeerCertificate, host: string): string | undefined {
+export function findHostNameProblem(
+  certificate: PeerCertificate,
+  host: string,
+): string | undefined {
   const fault = checkServerIdentity(host, certificate);
   return fault === undefined ? undefined : reasonOf(fault, PEER_USE);
 }

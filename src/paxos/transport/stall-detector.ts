@@ -56,7 +56,7 @@ export class StallDetector {
    * @param answerMs the time that an acknowledgement may take because of the round trip
    * @returns `idle` if the lane has waited for nothing for a long time
    */
-  check(
+  findVerdict(
     now: number,
     bytes: number | undefined,
     control: FrameCounts | undefined,

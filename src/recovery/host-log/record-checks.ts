@@ -31,7 +31,7 @@ export interface CheckedRecord {
  * Yields the intact records that follow the replica's state, through position `through`.
  * @param isContinued whether the log has the entry at the state's position
  */
-export async function* checkRecords(
+export async function* readIntactRecords(
   context: Context,
   isContinued: boolean,
   through: number,
@@ -43,7 +43,7 @@ export async function* checkRecords(
     const record = readRecord(entry);
     if (record === undefined) continue;
     if (position <= state.position) history.onIncludedRecord(record, position);
-    else yield { position, record, verdict: history.check(record, position) };
+    else yield { position, record, verdict: history.findVerdict(record, position) };
   }
 }
 
@@ -81,7 +81,7 @@ class History {
       position === leader?.position && writer === leader.writer && serial === leader.serial;
   }
 
-  check(record: LogRecord, position: number): Verdict {
+  findVerdict(record: LogRecord, position: number): Verdict {
     const { writer, serial, seen, body } = record;
     const { generation } = this.#state;
     if (precedesGeneration(record, generation)) return { status: "ignored" };

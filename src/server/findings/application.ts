@@ -23,7 +23,7 @@ const ADVICE: Readonly<Record<CodedProblem["code"], string>> = {
   "state-large": MEMORY_ADVICE,
 };
 
-export function checkProblems({ problems, application }: LogStatus): readonly Finding[] {
+export function findLogProblems({ problems, application }: LogStatus): readonly Finding[] {
   if (application?.problems === undefined) {
     return problems.map((problem) => warning("log-problem", problem, ADVICE["log-problem"]));
   }

@@ -10,7 +10,7 @@ import { type Finding, urgent, warning } from "./finding.ts";
  */
 export const EXPIRY_WARNING = { days: 14, share: 0.2 };
 
-export function checkCertificate(
+export function findCertificateProblems(
   { use, subject, validFromMs, expiresAtMs }: CertificateExpiry,
   nowMs: number,
 ): readonly Finding[] {

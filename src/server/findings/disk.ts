@@ -19,7 +19,7 @@ export const FREE_BYTES_MIN = 256 * 1024 * 1024;
  */
 const WRITES_PER_ELECTION = 4;
 
-export function checkRoom({ disk, log }: NodeFacts): readonly Finding[] {
+export function findRoomProblems({ disk, log }: NodeFacts): readonly Finding[] {
   if (log === undefined) {
     if (disk?.freeBytes === undefined || disk.freeBytes >= FREE_BYTES_MIN) return [];
     return [
@@ -52,7 +52,7 @@ export function checkRoom({ disk, log }: NodeFacts): readonly Finding[] {
   ];
 }
 
-export function checkWrites({ disk, oldestCommitMs, store }: NodeFacts): readonly Finding[] {
+export function findWriteProblems({ disk, oldestCommitMs, store }: NodeFacts): readonly Finding[] {
   const writingForMs = disk?.writingForMs ?? 0;
   const report = Math.max(writingForMs, oldestCommitMs) > HANGING_WRITE_MS ? urgent : warning;
   if (writingForMs > LONG_WRITE_MS) {
@@ -79,12 +79,12 @@ export function checkWrites({ disk, oldestCommitMs, store }: NodeFacts): readonl
 }
 
 /** @param added The findings of the monitoring port, which may already report a slow disk. */
-export function checkSpeed(
+export function findSpeedProblems(
   facts: NodeFacts,
   flushMs: number,
   added: readonly Finding[],
 ): readonly Finding[] {
-  const found = checkElectionSpeed(facts, flushMs);
+  const found = findElectionSpeedProblems(facts, flushMs);
   const isReported = found.length > 0 || added.some(({ code }) => code === "disk-slow");
   if (isReported || flushMs <= SLOW_FLUSH_MS) return found;
   return [reportSlowDisk(`the latest took ${formatElapsed(flushMs)} on average`)];
@@ -99,7 +99,7 @@ export function reportSlowDisk(measurement: string): Finding {
 }
 
 /** A disk can keep up with a leader, and still be too slow to elect the next one promptly. */
-function checkElectionSpeed({ log }: NodeFacts, flushMs: number): readonly Finding[] {
+function findElectionSpeedProblems({ log }: NodeFacts, flushMs: number): readonly Finding[] {
   if (log?.campaignMs === undefined || log.members.length < 2) return [];
   const limitMs = log.campaignMs / WRITES_PER_ELECTION;
   if (flushMs <= limitMs) return [];

@@ -7,7 +7,7 @@ import { NEARLY_FULL } from "../../oracle/rules/limits.ts";
 import type { NodeFacts } from "./facts.ts";
 import { type Finding, urgent, warning } from "./finding.ts";
 
-export function checkLimits({
+export function findLimitProblems({
   log,
   sequences,
   maxSequences,

@@ -3,16 +3,16 @@
  * `tsoracle_finding` all show it. The rules are pure.
  */
 
-import { checkProblems } from "./application.ts";
-import { checkCertificate } from "./certificates.ts";
-import { checkRoom, checkSpeed, checkWrites } from "./disk.ts";
+import { findLogProblems } from "./application.ts";
+import { findCertificateProblems } from "./certificates.ts";
+import { findRoomProblems, findSpeedProblems, findWriteProblems } from "./disk.ts";
 import type { NodeFacts } from "./facts.ts";
 import type { Finding } from "./finding.ts";
-import { checkLimits } from "./limits.ts";
-import { checkMembers } from "./members.ts";
+import { findLimitProblems } from "./limits.ts";
+import { findMemberProblems } from "./members.ts";
 import { listNotes } from "./notes.ts";
 import { findOutage } from "./outage.ts";
-import { checkMembership } from "./readiness.ts";
+import { findMembershipProblem } from "./readiness.ts";
 
 /** The inputs of the rules that need several samples over time. */
 export interface Observations {
@@ -34,7 +34,7 @@ export function listFindings(
   const outage = findOutage(facts);
   const found = [
     outage === undefined ? [] : { ...outage, isOutOfSync: true },
-    checkMembership(facts) ?? [],
+    findMembershipProblem(facts) ?? [],
     (store?.warnings ?? []).map(
       ({ severity, problem, advice }): Finding => ({
         code: "store-problem",
@@ -43,12 +43,14 @@ export function listFindings(
         advice,
       }),
     ),
-    checkRoom(facts),
-    checkWrites(facts),
-    checkSpeed(facts, flushMs, added),
-    log === undefined ? [] : [...checkProblems(log), ...checkMembers(log, serving, dueThrough)],
-    checkLimits(facts),
-    certificates.flatMap((each) => checkCertificate(each, nowMs)),
+    findRoomProblems(facts),
+    findWriteProblems(facts),
+    findSpeedProblems(facts, flushMs, added),
+    log === undefined
+      ? []
+      : [...findLogProblems(log), ...findMemberProblems(log, serving, dueThrough)],
+    findLimitProblems(facts),
+    certificates.flatMap((each) => findCertificateProblems(each, nowMs)),
     added,
     listNotes(facts, nowMs),
   ].flat();

@@ -17,7 +17,7 @@ const BEHIND_ADVICE =
   "The node catches up automatically. If the lag grows, its disk, processor or network is too slow; check its status page.";
 
 /** @param dueThrough the last slot that was decided several seconds ago */
-export function checkMembers(
+export function findMemberProblems(
   log: LogStatus,
   isServing: boolean,
   dueThrough: number,
@@ -28,17 +28,17 @@ export function checkMembers(
   // Only the leader receives regular progress reports from its peers.
   const followers = isServing ? log.peers.filter(({ connected }) => connected) : [];
   return [
-    ...log.peers.flatMap((peer) => checkLink(log, peer, isServing)),
-    ...checkSnapshots(log),
-    ...followers.flatMap((peer) => checkProgress(log, peer, dueThrough)),
-    ...checkLag(node, decidedThrough - appliedThrough),
+    ...log.peers.flatMap((peer) => findLinkProblems(log, peer, isServing)),
+    ...findSnapshotProblems(log),
+    ...followers.flatMap((peer) => findProgressProblems(log, peer, dueThrough)),
+    ...findLagProblems(node, decidedThrough - appliedThrough),
     ...(application?.isReady === false ? [reportCatchingUp()] : []),
-    ...checkVoters(log),
-    ...checkRoundTrip(log),
+    ...findVoterProblems(log),
+    ...findRoundTripProblems(log),
   ];
 }
 
-function checkLink(
+function findLinkProblems(
   log: LogStatus,
   { node, connected, lacking }: LogPeerStatus,
   isServing: boolean,
@@ -70,7 +70,7 @@ function checkLink(
   return found;
 }
 
-function checkRoundTrip({ node, slowRoundTripMs }: LogStatus): readonly Finding[] {
+function findRoundTripProblems({ node, slowRoundTripMs }: LogStatus): readonly Finding[] {
   if (slowRoundTripMs === undefined) return [];
   return [
     warning(
@@ -83,18 +83,18 @@ function checkRoundTrip({ node, slowRoundTripMs }: LogStatus): readonly Finding[
 }
 
 /** The lag in entries is not enough: a quiet cluster needs many minutes to reach its limit. */
-function checkProgress(
+function findProgressProblems(
   { application }: LogStatus,
   { node, lag = 0, durableThrough }: LogPeerStatus,
   dueThrough: number,
 ): readonly Finding[] {
-  const lagging = checkLag(node, lag);
+  const lagging = findLagProblems(node, lag);
   if (lagging.length > 0) return lagging;
   if (durableThrough !== undefined && durableThrough < dueThrough) return [reportNotStoring(node)];
   return application?.behind?.includes(node) ? [reportSecondsBehind(node)] : [];
 }
 
-export function checkLag(node: number, lag: number | bigint): readonly Finding[] {
+export function findLagProblems(node: number, lag: number | bigint): readonly Finding[] {
   if (lag <= IN_SYNC_ENTRIES) return [];
   return [
     warning("behind", `node ${node} is ${formatCount(lag)} entries behind`, BEHIND_ADVICE, {
@@ -121,7 +121,7 @@ export function reportCatchingUp(): Finding {
   return warning("catching-up", CATCHING_UP, BEHIND_ADVICE, OUT_OF_SYNC);
 }
 
-function checkSnapshots(log: LogStatus): readonly Finding[] {
+function findSnapshotProblems(log: LogStatus): readonly Finding[] {
   return log.work
     .filter(({ type }) => type !== "taking")
     .map(({ type, peer, bytes, of }) => {
@@ -139,7 +139,8 @@ export function findInitialLoad(log: LogStatus): Finding | undefined {
   if (log.role !== "forming" || log.members.length > 0) return undefined;
   // The node also deletes obsolete snapshots, which is not listed as work.
   return (
-    checkSnapshots(log)[0] ?? (log.founding === "formed" ? reportLoading(log.node) : undefined)
+    findSnapshotProblems(log)[0] ??
+    (log.founding === "formed" ? reportLoading(log.node) : undefined)
   );
 }
 
@@ -153,7 +154,7 @@ function reportLoading(node: number | undefined, share = ""): Finding {
 }
 
 /** One or two voters can be a choice, but learners beside them suggest a forgotten promotion. */
-function checkVoters({ members }: LogStatus): readonly Finding[] {
+function findVoterProblems({ members }: LogStatus): readonly Finding[] {
   const learners = members.filter(({ role }) => role === "learner");
   const voters = members.length - learners.length;
   const missing = REDUNDANT_VOTERS - voters;

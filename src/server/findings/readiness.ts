@@ -20,13 +20,13 @@ export interface Readiness {
  * `grpc.health.v1` use this rule.
  */
 export function readinessOf(facts: ReadinessFacts): Readiness {
-  const oracle = checkOracle(facts);
+  const oracle = findOracleReadiness(facts);
   return oracle.isReady && facts.log?.application?.isReady === false
     ? { isReady: false, reason: CATCHING_UP }
     : oracle;
 }
 
-function checkOracle(facts: ReadinessFacts): Readiness {
+function findOracleReadiness(facts: ReadinessFacts): Readiness {
   const { oldestCommitMs, disk, storeError } = facts;
   if (storeError !== undefined) {
     return { isReady: false, reason: reportStoreError("this server", storeError).problem };
@@ -38,14 +38,14 @@ function checkOracle(facts: ReadinessFacts): Readiness {
       reason: `a write has been in progress for ${Math.floor(writingMs / 1_000)} s; the limit is ${HANGING_WRITE_MS / 1_000} s`,
     };
   }
-  const membership = checkMembership(facts);
+  const membership = findMembershipProblem(facts);
   return membership === undefined
-    ? checkLeader(facts)
+    ? findLeaderReadiness(facts)
     : { isReady: false, reason: membership.problem };
 }
 
 /** Whether this node serves, or knows another one that leads. */
-export function checkLeader({
+export function findLeaderReadiness({
   serving,
   role,
   epoch,
@@ -76,7 +76,7 @@ export function checkLeader({
  * A node that restarted without its disk has no vote, so its cluster is one voter short. It must
  * not report ready, or an orchestrator would consider it safe to stop another node.
  */
-export function checkMembership({ serving, log }: ReadinessFacts): Finding | undefined {
+export function findMembershipProblem({ serving, log }: ReadinessFacts): Finding | undefined {
   if (serving || log === undefined || log.members.length === 0) return undefined;
   const self = log.members.find(({ id }) => id === log.node);
   if (self === undefined) {

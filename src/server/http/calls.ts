@@ -31,7 +31,7 @@ export interface CallParts {
   readonly methods: ReadonlyMap<string, UnaryMethod>;
   readonly forwarder: Forwarder;
   /** Returns the status with which the access rules refuse `caller` the numbers of `key`, if any. */
-  readonly refuseTaking: (
+  readonly findTakingRefusal: (
     caller: Caller,
     key: string,
   ) => { readonly code: number; readonly details: string } | undefined;
@@ -88,7 +88,7 @@ export class HttpRequestCalls implements Oracle {
   }
 
   checkTaking(key: string): void {
-    const refusal = this.#parts.refuseTaking(this.#caller, key);
+    const refusal = this.#parts.findTakingRefusal(this.#caller, key);
     if (refusal === undefined) return;
     const code = refusal.code === Status.UNAUTHENTICATED ? "TSO_UNAUTHENTICATED" : "TSO_DENIED";
     throw new Problem(code, refusal.details);

@@ -30,7 +30,7 @@ import { callMachine, describeMachines, isMachinePath, type Machines } from "./m
 import { invalid, PROBLEM_TYPE, Problem } from "./problem.ts";
 import { findRoute, readPath } from "./routes.ts";
 
-export interface HttpPortOptions extends ForwarderOptions, Pick<CallParts, "refuseTaking"> {
+export interface HttpPortOptions extends ForwarderOptions, Pick<CallParts, "findTakingRefusal"> {
   readonly host: string;
   /** 0 picks a free port. */
   readonly port: number;
@@ -76,10 +76,10 @@ export class HttpApiPort {
   #onDrained: (() => void) | undefined;
 
   private constructor(options: HttpPortOptions) {
-    const { tls, logger, methods, refuseTaking, connectionsMax, receiveMs = 10_000 } = options;
+    const { tls, logger, methods, findTakingRefusal, connectionsMax, receiveMs = 10_000 } = options;
     this.#options = options;
     const byPath = new Map(methods.map((method) => [method.path, method]));
-    this.#parts = { methods: byPath, forwarder: new Forwarder(options), refuseTaking };
+    this.#parts = { methods: byPath, forwarder: new Forwarder(options), findTakingRefusal };
     const onFailure = createHandshakeLog(logger, "http");
     this.#onHandshakeFailure = onFailure;
     const http: ServerOptions = {

@@ -29,11 +29,15 @@ const MANY_FLUSHES = 100;
 const LATE_MS = 250;
 export const DESCRIPTORS_SHARE = 0.8;
 
-export function checkMeasurements(inputs: Measurements): readonly Finding[] {
-  return [...checkFlushes(inputs), ...checkSessions(inputs), ...checkProcess(inputs)];
+export function findMeasuredProblems(inputs: Measurements): readonly Finding[] {
+  return [
+    ...findFlushProblems(inputs),
+    ...findSessionProblems(inputs),
+    ...findProcessProblems(inputs),
+  ];
 }
 
-function checkFlushes({ flushes }: Measurements): readonly Finding[] {
+function findFlushProblems({ flushes }: Measurements): readonly Finding[] {
   const { count = 0, median = 0, p99 = 0 } = flushes ?? {};
   const [share, slowMs] =
     count < MANY_FLUSHES ? ["half of them", median] : ["one in a hundred", p99];
@@ -41,7 +45,7 @@ function checkFlushes({ flushes }: Measurements): readonly Finding[] {
   return [reportSlowDisk(`${share} took ${formatElapsed(slowMs)} or more in the last minute`)];
 }
 
-function checkSessions({ claims, sessionsEvicted }: Measurements): readonly Finding[] {
+function findSessionProblems({ claims, sessionsEvicted }: Measurements): readonly Finding[] {
   if (claims === undefined) return [];
   const { sessions, maxSessions, answers, maxAnswers } = claims;
   const areCrowded =
@@ -57,7 +61,7 @@ function checkSessions({ claims, sessionsEvicted }: Measurements): readonly Find
   ];
 }
 
-function checkProcess(inputs: Measurements): readonly Finding[] {
+function findProcessProblems(inputs: Measurements): readonly Finding[] {
   const { process, connectionsRefused, logLinesDropped, lateMs } = inputs;
   const { openDescriptors = 0, maxDescriptors = Number.POSITIVE_INFINITY } = process;
   const found: Finding[] = [];

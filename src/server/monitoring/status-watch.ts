@@ -4,7 +4,7 @@ import { DURATION_BOUNDS_S } from "../../lib/base/measures.ts";
 import type { Finding } from "../findings/finding.ts";
 import type { ServerReadings } from "../rpc/readings.ts";
 import { StatusHistory } from "./history.ts";
-import { checkMeasurements } from "./measured-findings.ts";
+import { findMeasuredProblems } from "./measured-findings.ts";
 import { ProcessWatch } from "./process-readings.ts";
 import { type Status, statusOf } from "./status.ts";
 
@@ -53,7 +53,7 @@ export class StatusWatch {
   /** Returns the findings that follow from the samples. */
   listFindings(): readonly Finding[] {
     const history = this.#history;
-    return checkMeasurements({
+    return findMeasuredProblems({
       claims: this.#claims,
       process: this.#process,
       flushes: history.latency("flushes", { bounds: DURATION_BOUNDS_S }),

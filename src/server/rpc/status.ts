@@ -5,7 +5,7 @@ import {
   type StatusResponse,
   StatusResponse_Role,
 } from "../../lib/gen/tsoracle/node/v1/node.ts";
-import { checkCertificate } from "../findings/certificates.ts";
+import { findCertificateProblems } from "../findings/certificates.ts";
 import type { Finding, FindingCode } from "../findings/finding.ts";
 import type { Serving } from "../requests/serving.ts";
 import { logMessage, SEVERITIES, storeMessage } from "../shared/log-status.ts";
@@ -65,7 +65,7 @@ export function buildStatus(
       use: each.use,
       subject: each.subject,
       expiresAtMs: BigInt(each.expiresAtMs),
-      problem: checkCertificate(each, Date.now()).map(
+      problem: findCertificateProblems(each, Date.now()).map(
         ({ problem, advice }) => `${problem}. ${advice}`,
       )[0],
     })),

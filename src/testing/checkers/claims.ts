@@ -42,7 +42,7 @@ export type ClaimViolation<B> =
   | { readonly type: "forgotten"; readonly block: B; readonly refusal: RefusedClaim };
 
 /** Finds violations of the exactly-once guarantee of claims. O(n log n). */
-export function checkClaims<B extends ClaimedBlock>({
+export function findClaimViolations<B extends ClaimedBlock>({
   blocks,
   refusals = [],
   keptMs = Number.POSITIVE_INFINITY,

@@ -43,7 +43,7 @@ export type LeaseClockViolation<R> = {
 /** Readings are rounded to milliseconds. */
 const ROUNDING_MS = 1;
 
-export function checkLeaseClock<R extends LeaseClockReading>(
+export function findLeaseClockViolations<R extends LeaseClockReading>(
   readings: readonly R[],
   { slackMs = 5_000 }: LeaseClockRules = {},
 ): readonly LeaseClockViolation<R>[] {

@@ -236,15 +236,17 @@ export function checkLeases(history: LeaseHistory): readonly LeaseViolation[] {
     item: read,
   }));
   return [
-    ...[...groupById(history.grants)].flatMap(([id, grants]) => checkOneLease(id, grants, history)),
-    ...checkCovered(history),
+    ...[...groupById(history.grants)].flatMap(([id, grants]) =>
+      findViolationsOfLease(id, grants, history),
+    ),
+    ...findCoverageViolations(history),
     ...stepsBack(frontiers).map(violation("frontier-fell")),
     ...stepsBack(highWaters).map(violation("high-water-fell")),
   ];
 }
 
 /** @param grants all grants with this ID */
-function checkOneLease(
+function findViolationsOfLease(
   id: bigint,
   grants: readonly RecordedLeaseGrant[],
   history: LeaseHistory,
@@ -323,7 +325,7 @@ function findLimitingGrant(
   );
 }
 
-function checkCovered({ grants, highWaters }: LeaseHistory): readonly LeaseViolation[] {
+function findCoverageViolations({ grants, highWaters }: LeaseHistory): readonly LeaseViolation[] {
   const spans: (Span & { readonly grant?: RecordedLeaseGrant; readonly read?: HighWaterRead })[] = [
     ...grants.map((grant) => ({ ...timesOf(grant), start: HIGHEST, end: grant.bound, grant })),
     ...highWaters.map((read) => ({ ...timesOf(read), start: read.highWaterMs, end: 0n, read })),

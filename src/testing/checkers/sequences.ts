@@ -128,10 +128,10 @@ export function checkSequence<R extends SequenceRequest>(
   const summaries = new Map<string, SequenceSummary<R>>();
   for (const [key, spans] of known) {
     const first = history.first?.get(key) ?? 0n;
-    violations.push(...checkKey(key, first, spans));
+    violations.push(...findViolationsOfKey(key, first, spans));
     summaries.set(key, summarize(key, first, spans));
   }
-  violations.push(...checkOneOrder(history.requests));
+  violations.push(...findOrderViolations(history.requests));
 
   const gaps = [...summaries.values()].flatMap(({ missing }) => missing);
   const bounds = new Map([...known].map(([key, spans]) => [key, createBounds(spans)]));
@@ -198,7 +198,7 @@ function knownByKey<R extends SequenceRequest>({
   return known;
 }
 
-function checkKey<R>(
+function findViolationsOfKey<R>(
   key: string,
   first: bigint,
   spans: readonly Known<R>[],
@@ -311,7 +311,7 @@ function min(a: bigint, b: bigint): bigint {
  * that agrees with the order of the blocks of every key and with real time. It exists unless these
  * two relations form a cycle, which a topological sort finds.
  */
-function checkOneOrder<R extends SequenceRequest>(
+function findOrderViolations<R extends SequenceRequest>(
   requests: readonly R[],
 ): readonly SequenceViolation<R>[] {
   const answered = requests.flatMap((request) =>

@@ -4,7 +4,7 @@
  */
 
 import type { OracleView } from "../../oracle/driver.ts";
-import { type ClaimedBlock, checkClaims, type RefusedClaim } from "../checkers/claims.ts";
+import { type ClaimedBlock, findClaimViolations, type RefusedClaim } from "../checkers/claims.ts";
 import type { Answered } from "../checkers/oracle.ts";
 import { checkSequence, type SequenceRequest } from "../checkers/sequences.ts";
 
@@ -63,9 +63,9 @@ export class ClaimHistory {
    * Checks all responses.
    * @param view the final state, from which an operator could read all claims
    * @param times when that state was read
-   * @returns the violations, and `undecided` as in `OracleCallers.check`
+   * @returns the violations, and `undecided` as in `OracleCallers.findViolations`
    */
-  check(
+  findViolations(
     view: OracleView,
     times: Answered,
   ): { readonly violations: readonly object[]; readonly undecided: boolean } {
@@ -90,7 +90,7 @@ export class ClaimHistory {
     const gaps = checkSequence({ requests, reads }).violations;
     const wrong = gaps.filter(({ type }) => type !== "undecided");
     return {
-      violations: [...checkClaims({ blocks, refusals: this.#refusals, keptMs }), ...wrong],
+      violations: [...findClaimViolations({ blocks, refusals: this.#refusals, keptMs }), ...wrong],
       undecided: wrong.length < gaps.length,
     };
   }

@@ -61,7 +61,7 @@ export class Orders {
   }
 
   /** @param invoices the invoices of a node that has applied everything, in order */
-  check(invoices: readonly Invoice[]): readonly OrderViolation[] {
+  findViolations(invoices: readonly Invoice[]): readonly OrderViolation[] {
     const violations: OrderViolation[] = [];
     const violated = (claim: string, details: OrderViolation["details"]): void =>
       void violations.push({ claim, details });

@@ -244,9 +244,9 @@ export class StackUsers implements ClusterUsers {
     const { oracle, ledger } = this.#hosts.of(process).machine;
     const times = { invokedAt: this.#nextMoment(), respondedAt: this.#nextMoment() };
     this.callers.recordState(sampleState(oracle.state), times);
-    const { violations, undecided } = this.callers.check();
+    const { violations, undecided } = this.callers.findViolations();
     const claims = [this.claimants, this.sessions].map(({ history }) =>
-      history.check(oracle.state, times),
+      history.findViolations(oracle.state, times),
     );
     const [wrongClaim] = claims.flatMap(({ violations }) => violations);
     if (wrongClaim !== undefined) {
@@ -268,7 +268,7 @@ export class StackUsers implements ClusterUsers {
         },
       );
     }
-    const [wrongOrder] = this.#orders.check(ledger.invoices);
+    const [wrongOrder] = this.#orders.findViolations(ledger.invoices);
     if (wrongOrder !== undefined) {
       throw new Violation("compound", wrongOrder.claim, wrongOrder.details);
     }

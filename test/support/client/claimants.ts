@@ -54,7 +54,7 @@ export class Claimants {
   }
 
   /** Checks that each number from 0 belongs to exactly one claim, and returns all violations. */
-  check(): readonly string[] {
+  findViolations(): readonly string[] {
     const owners = new Map<bigint, string>();
     for (const [name, start] of this.#taken) {
       const other = owners.get(start);

@@ -78,11 +78,11 @@ async function onSingleNode(
   options: BatchOptions,
 ): Promise<readonly unknown[]> {
   const run = await ClusterRun.on(await SingleNode.start(NODE_ARGS), options.seed, LOAD);
-  return checkAndEnd(run, async () => {
+  return findViolationsAndEnd(run, async () => {
     await injectAll(batch, options, (injection) =>
       injectIntoSingleNode(run, injection, options.seed),
     );
-    return run.check();
+    return run.findViolations();
   });
 }
 
@@ -105,7 +105,7 @@ async function onCluster(
     onOutcome(forming, { ...formed.count, servedAgainMs: performance.now() - startedAt });
   }
   const direct = new DirectCallers(run.cluster.endpoints);
-  return checkAndEnd(run, async () => {
+  return findViolationsAndEnd(run, async () => {
     const rest = batch.slice(forming === undefined ? 0 : 1);
     try {
       await injectAll(rest, options, (injection) =>
@@ -114,7 +114,7 @@ async function onCluster(
     } finally {
       run.join(await direct.stop());
     }
-    return [...(await run.check()), ...(await compareStates(run.cluster))];
+    return [...(await run.findViolations()), ...(await compareStates(run.cluster))];
   });
 }
 
@@ -134,7 +134,7 @@ async function injectAll(
   }
 }
 
-async function checkAndEnd<Nodes extends ServedNodes>(
+async function findViolationsAndEnd<Nodes extends ServedNodes>(
   run: ClusterRun<Nodes>,
   check: () => Promise<readonly unknown[]>,
 ): Promise<readonly unknown[]> {

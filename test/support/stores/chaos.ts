@@ -57,7 +57,7 @@ export function testChaos<Oracles extends StoreOracles>(
       );
     }
     await patient.check();
-    const violations = await run.check();
+    const violations = await run.findViolations();
     process.stdout.write(`${run.figures()}\n${patient.granted} numbers without a gap\n`);
     expect({ violations: violations.length, first: violations.slice(0, 3) }).toEqual({
       violations: 0,

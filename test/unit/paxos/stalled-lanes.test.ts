@@ -191,7 +191,7 @@ describe("the detector", () => {
   /** @returns the time of the first verdict `stalled`, with a sign every `everyMs` from `from` */
   function detect(detector: StallDetector, from: number, everyMs: number, bytes: number): number {
     let now = from;
-    while (detector.check(now, bytes, undefined) !== "stalled") now += everyMs;
+    while (detector.findVerdict(now, bytes, undefined) !== "stalled") now += everyMs;
     return now - from;
   }
 
@@ -203,7 +203,7 @@ describe("the detector", () => {
   test("counts the signs after a pause as one", () => {
     const detector = new StallDetector(500);
     for (const now of [0, 9_000, 9_001, 9_002, 9_003]) {
-      expect(detector.check(now, 0, undefined)).toBe("undecided");
+      expect(detector.findVerdict(now, 0, undefined)).toBe("undecided");
     }
   });
 
@@ -211,7 +211,7 @@ describe("the detector", () => {
     const detector = new StallDetector(500);
     const control = { written: 50, acknowledged: 0 };
     for (let now = 0; now < 5_000; now += 100, control.acknowledged += 1) {
-      expect(detector.check(now, 0, control)).toBe("undecided");
+      expect(detector.findVerdict(now, 0, control)).toBe("undecided");
     }
   });
 

@@ -4,9 +4,9 @@ import { DURATION_BOUNDS_S, Histogram } from "../../../src/lib/base/measures.ts"
 import { INIT_WARNING } from "../../../src/lib/base/option-names.ts";
 import { type Finding, isDegrading } from "../../../src/server/findings/finding.ts";
 import { listFindings } from "../../../src/server/findings/list.ts";
-import { checkPhase, readiness } from "../../../src/server/monitoring/health.ts";
+import { findPhaseProblems, readiness } from "../../../src/server/monitoring/health.ts";
 import {
-  checkMeasurements,
+  findMeasuredProblems,
   type Measurements,
 } from "../../../src/server/monitoring/measured-findings.ts";
 import { SERVER_SERIES } from "../../../src/server/monitoring/metrics/server-series.ts";
@@ -29,7 +29,7 @@ function warnings({
   nowMs = START_MS,
   ...signs
 }: Signs = {}): readonly Finding[] {
-  const added = checkMeasurements({
+  const added = findMeasuredProblems({
     claims: server.claims,
     process: processReadings(),
     flushes: { count: 50, median: 1, p99: 900 },
@@ -296,7 +296,7 @@ property(
       const { isHealthy } = readiness({ readings, ...phase }, { mustLead: false });
       return (
         isHealthy ||
-        listFindings(readings, START_MS, { added: checkPhase(phase) }).some(isDegrading)
+        listFindings(readings, START_MS, { added: findPhaseProblems(phase) }).some(isDegrading)
       );
     },
   ),

@@ -45,20 +45,20 @@ const PATIENT_ETCDCTL = "etcdctl --command-timeout 30m";
 /** Returns the warnings, most urgent first. */
 export function collectWarnings(found: Findings): readonly StoreWarning[] {
   const all = [
-    ...checkHolder(found),
-    ...checkAlarms(found),
-    ...checkReachability(found),
-    ...checkSize(found),
-    ...checkCompaction(found),
-    ...checkVersions(found),
-    ...checkPermissions(found),
+    ...findHolderWarnings(found),
+    ...findAlarmWarnings(found),
+    ...findReachabilityWarnings(found),
+    ...findSizeWarnings(found),
+    ...findCompactionWarnings(found),
+    ...findVersionWarnings(found),
+    ...findPermissionWarnings(found),
   ];
   return (["urgent", "warning", "note"] as const).flatMap((severity) =>
     all.filter((warning) => warning.severity === severity),
   );
 }
 
-function checkHolder({ holder, leaderKey }: Findings): readonly StoreWarning[] {
+function findHolderWarnings({ holder, leaderKey }: Findings): readonly StoreWarning[] {
   if (holder?.type !== "import" && holder?.type !== "rollback") return [];
   const what =
     holder.type === "import"
@@ -77,7 +77,7 @@ function checkHolder({ holder, leaderKey }: Findings): readonly StoreWarning[] {
   return [{ severity: "urgent", members: [], ...what }];
 }
 
-function checkAlarms({ members, revision }: Findings): readonly StoreWarning[] {
+function findAlarmWarnings({ members, revision }: Findings): readonly StoreWarning[] {
   const full = members.filter(({ alarms }) => alarms.includes("NOSPACE"));
   const damaged = members.filter(({ alarms }) => alarms.includes("CORRUPT"));
   return [
@@ -93,7 +93,7 @@ function checkAlarms({ members, revision }: Findings): readonly StoreWarning[] {
   ];
 }
 
-function checkReachability({ members }: Findings): readonly StoreWarning[] {
+function findReachabilityWarnings({ members }: Findings): readonly StoreWarning[] {
   const silent = members.filter(({ problem }) => problem !== undefined);
   const answering = members.length - silent.length;
   const severity = answering > members.length / 2 ? "warning" : "urgent";
@@ -105,7 +105,7 @@ function checkReachability({ members }: Findings): readonly StoreWarning[] {
   }));
 }
 
-function checkSize({ members, revision }: Findings): readonly StoreWarning[] {
+function findSizeWarnings({ members, revision }: Findings): readonly StoreWarning[] {
   const large = members.filter((member) => quotaUsage(member) >= NEARLY_FULL);
   const isFull = large.some((member) => quotaUsage(member) >= FULL);
   const sizes = large.map(
@@ -118,7 +118,7 @@ function checkSize({ members, revision }: Findings): readonly StoreWarning[] {
   }));
 }
 
-function checkCompaction({ history, members }: Findings): readonly StoreWarning[] {
+function findCompactionWarnings({ history, members }: Findings): readonly StoreWarning[] {
   if (history === undefined) return [];
   const { revision, ageMs, followed } = history;
   const size = Math.max(...members.map(({ sizeBytes = 0 }) => sizeBytes));
@@ -135,7 +135,7 @@ function checkCompaction({ history, members }: Findings): readonly StoreWarning[
   ];
 }
 
-function checkVersions({ members }: Findings): readonly StoreWarning[] {
+function findVersionWarnings({ members }: Findings): readonly StoreWarning[] {
   const known = members.flatMap((member) => {
     const version = parseVersion(member.version ?? "");
     return version === undefined ? [] : [{ ...member, version }];
@@ -169,7 +169,7 @@ function checkVersions({ members }: Findings): readonly StoreWarning[] {
   ];
 }
 
-function checkPermissions({ members }: Findings): readonly StoreWarning[] {
+function findPermissionWarnings({ members }: Findings): readonly StoreWarning[] {
   const silent = members.filter(
     ({ problem, sizeBytes }) => problem === undefined && sizeBytes === undefined,
   );

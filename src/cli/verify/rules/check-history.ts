@@ -13,7 +13,7 @@ import { requireAnswers } from "./without-answers.ts";
  * Reports no guarantee as "broken" for a correct deployment, even during leader changes or while
  * other runs use the same sequences. Runs in O(n log n).
  */
-export function checkHistory(history: History): readonly Finding[] {
+export function findHistoryViolations(history: History): readonly Finding[] {
   const facts = extractFacts(history.calls);
   return [
     verifyOrder,

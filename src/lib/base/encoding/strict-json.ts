@@ -12,7 +12,7 @@ export interface JsonRules {
   /** Returns the problem to report for a repeated name, in an object at `depth`. */
   readonly describeRepeat: (name: string, depth: number) => string;
   /** Returns the problem with a number that is written as `literal`, if any. */
-  readonly checkNumber?: (literal: string, value: number) => string | undefined;
+  readonly findNumberProblem?: (literal: string, value: number) => string | undefined;
   /** @param place such as "line 1, column 7" */
   readonly createError: (problem: string, place: string) => Error;
 }
@@ -57,7 +57,8 @@ export function readStrictJson(given: string, rules: JsonRules): unknown {
     } catch {
       fail(`not valid JSON: expected ${expected}`, from);
     }
-    const problem = typeof value === "number" ? rules.checkNumber?.(literal, value) : undefined;
+    const problem =
+      typeof value === "number" ? rules.findNumberProblem?.(literal, value) : undefined;
     return problem === undefined ? value : fail(problem, from);
   }
 

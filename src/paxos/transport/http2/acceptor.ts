@@ -18,7 +18,7 @@ import { overdueLimitMs } from "../../../lib/net/overdue.ts";
 import { reasonOf } from "../../../lib/net/reasons.ts";
 import { setServerContext, TLS_HANDSHAKE } from "../../../lib/net/tls-listener.ts";
 import type { PeerTransportSettings } from "../options.ts";
-import { checkHostName, checkIssuer, PEER_USE } from "../peer-certificate.ts";
+import { findHostNameProblem, findIssuerProblem, PEER_USE } from "../peer-certificate.ts";
 import type { PeerStream } from "../wire.ts";
 import { sendAndClose } from "./common.ts";
 
@@ -127,7 +127,7 @@ export class Acceptor {
 
   /** Checks only the CA. The host name is checked once the peer has identified itself. */
   #onSecure(socket: TLSSocket): void {
-    const fault = checkIssuer(socket);
+    const fault = findIssuerProblem(socket);
     if (fault === undefined) {
       // Read the certificate now, because a socket that has closed no longer has it.
       return this.#options.serve(socket, toAuthentication(socket.getPeerCertificate()));
@@ -155,7 +155,7 @@ function toAuthentication(certificate: PeerCertificate): Authentication {
   return {
     certificate: certificate.raw,
     certificateFault: (address) =>
-      checkHostName(certificate, bareHost(address.slice(0, address.lastIndexOf(":")))),
+      findHostNameProblem(certificate, bareHost(address.slice(0, address.lastIndexOf(":")))),
   };
 }
 

@@ -6,7 +6,7 @@ import { ErrorCode } from "../../../lib/http2/codes.ts";
 import { bareHost } from "../../../lib/net/host.ts";
 import { isBrokenConnection, isTlsError, NO_PROTOCOL, reasonOf } from "../../../lib/net/reasons.ts";
 import { serverNames } from "../../../lib/net/tls.ts";
-import { checkHostName, checkIssuer, PEER_USE } from "../peer-certificate.ts";
+import { findHostNameProblem, findIssuerProblem, PEER_USE } from "../peer-certificate.ts";
 import { sendAndClose } from "./common.ts";
 
 export type HandshakeResult =
@@ -53,8 +53,8 @@ export function securePeer(
   secured.once("secureConnect", () => {
     isOver = true;
     const fault =
-      checkIssuer(secured) ??
-      checkHostName(secured.getPeerCertificate(), bareHost(host)) ??
+      findIssuerProblem(secured) ??
+      findHostNameProblem(secured.getPeerCertificate(), bareHost(host)) ??
       (secured.alpnProtocol === "h2" ? undefined : NO_PROTOCOL);
     if (fault === undefined) return done({ status: "secured" });
     refuseServer(secured, fault);

@@ -47,7 +47,7 @@ test(`responses are consistent and timely through ${ROUNDS} rounds of faults wit
       `round ${number + 1}: ${signal} to a ${victim}, links ${links}: ${Math.round(performance.now() - began)} ms\n`,
     );
   }
-  const violations = await run.check();
+  const violations = await run.findViolations();
   process.stdout.write(`${run.figures()}\n`);
   expect({ violations: violations.length, first: violations.slice(0, 3) }).toEqual({
     violations: 0,

@@ -73,7 +73,7 @@ test(`the responses to ${CALLERS_IN_ALL} callers remain valid after the whole cl
     await run.progress();
     await run.settle();
   }
-  const violations = await run.check();
+  const violations = await run.findViolations();
   process.stdout.write(`power cuts ${CUTS}; ${run.figures()}\n`);
   expect({ violations: violations.length, first: violations.slice(0, 3) }).toEqual({
     violations: 0,

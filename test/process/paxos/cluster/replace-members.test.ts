@@ -88,7 +88,7 @@ class Changes {
 
   /** Ends the load. Callers were told nothing wrong, and did not wait for long. */
   async check(): Promise<void> {
-    const violations = await this.run.check();
+    const violations = await this.run.findViolations();
     this.#waits.stop();
     const { seen } = this.run;
     const long = this.#changes.filter((change) => {

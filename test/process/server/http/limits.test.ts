@@ -40,7 +40,7 @@ async function openPort(options: Partial<HttpPortOptions>): Promise<string> {
     logger: silentLogger,
     allowTokensWithoutTls: false,
     nameOf: () => undefined,
-    refuseTaking: () => undefined,
+    findTakingRefusal: () => undefined,
     reportBug: String,
     ...options,
   });

@@ -2,7 +2,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { blockSizes } from "../../../../src/cli/verify/rules/block-sizes.ts";
-import { checkHistory } from "../../../../src/cli/verify/rules/check-history.ts";
+import { findHistoryViolations } from "../../../../src/cli/verify/rules/check-history.ts";
 import {
   BATCH_KEYS,
   type Call,
@@ -53,7 +53,7 @@ function refusal(code: number, details = "x", hint?: Uint8Array): Reply<never> {
 }
 
 function findingsOf(calls: readonly Call[], rest: Partial<History> = {}): readonly Finding[] {
-  return checkHistory({
+  return findHistoryViolations({
     calls,
     isPartial: false,
     endpoints: [NODE],

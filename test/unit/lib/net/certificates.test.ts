@@ -15,7 +15,7 @@ import {
   type TlsUse,
 } from "../../../../src/lib/net/certificates.ts";
 import { createHandshakeLog } from "../../../../src/lib/net/tls-listener.ts";
-import { checkCertificate } from "../../../../src/server/findings/certificates.ts";
+import { findCertificateProblems } from "../../../../src/server/findings/certificates.ts";
 import { bundle, type Issued, issue, pair } from "../../../support/wire/certificates.ts";
 
 const DAY_MS = 86_400_000;
@@ -201,7 +201,7 @@ test.each([
   [365, 0, "urgent"],
 ])("a certificate for %s days with %s left has the severity %s", (days, left, severity) => {
   const expiry = { use: "peer", subject: "a", validFromMs: 0, expiresAtMs: days * DAY_MS };
-  expect(checkCertificate(expiry, (days - left) * DAY_MS)[0]?.severity).toBe(severity);
+  expect(findCertificateProblems(expiry, (days - left) * DAY_MS)[0]?.severity).toBe(severity);
 });
 
 describe("failed handshakes", () => {

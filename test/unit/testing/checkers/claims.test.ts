@@ -1,6 +1,6 @@
 /** The checker finds claims with two blocks, and numbers that two of them have. */
 import { expect, test } from "vitest";
-import { type ClaimedBlock, checkClaims } from "../../../../src/testing/checkers/claims.ts";
+import { type ClaimedBlock, findClaimViolations } from "../../../../src/testing/checkers/claims.ts";
 
 /** `claim key first count`, one after the other; the claim `-` is none. */
 function blocks(text: string): ClaimedBlock[] {
@@ -18,7 +18,8 @@ function blocks(text: string): ClaimedBlock[] {
   });
 }
 
-const found = (text: string) => checkClaims({ blocks: blocks(text) }).map(({ type }) => type);
+const found = (text: string) =>
+  findClaimViolations({ blocks: blocks(text) }).map(({ type }) => type);
 
 test.each([
   ["a claim that is answered again", "x a 0 2, x a 0 2, y a 2 1, x a 0 2"],
@@ -39,7 +40,7 @@ test.each([
 
 test("a claim that has a block is refused only after the time for which it is kept", () => {
   const refusedAt = (ageMs: number, invokedAt: bigint, keptMs?: number) =>
-    checkClaims({
+    findClaimViolations({
       blocks: blocks("x a 0 2"),
       refusals: [{ key: "a", claim: "x", ageMs, invokedAt, respondedAt: 9n }],
       keptMs,

@@ -1,7 +1,7 @@
 /** The checker finds leases that end early or last too long, and nothing else. */
 import { expect, test } from "vitest";
 import {
-  checkLeaseClock,
+  findLeaseClockViolations,
   type LeaseClockReading,
 } from "../../../../src/testing/checkers/lease-clock.ts";
 
@@ -19,7 +19,9 @@ function readings(text: string): LeaseClockReading[] {
 }
 
 const found = (text: string) =>
-  checkLeaseClock(readings(text), { slackMs: 100 }).map(({ type, byMs }) => `${type} ${byMs}`);
+  findLeaseClockViolations(readings(text), { slackMs: 100 }).map(
+    ({ type, byMs }) => `${type} ${byMs}`,
+  );
 
 test.each([
   ["a clock that runs as time does", "0 1000*, 1 1001, 50 1050, 900 1900"],

@@ -7,8 +7,8 @@ import {
   isFound,
 } from "../../../../scripts/campaigns/stress/injections.ts";
 import {
-  checkRecovery,
   type FaultTimes,
+  findRecoveryViolations,
   type RecoveryHistory,
 } from "../../../../scripts/campaigns/stress/recovery.ts";
 import { checkDeadlines } from "../../../../src/testing/checkers/deadlines.ts";
@@ -71,7 +71,7 @@ function violationsOf(seen: Seen, recovery: RecoveryHistory): readonly unknown[]
     ...checkSequence({ requests: seen.sequences }).violations,
     ...checkLeases({ ...seen, highWaters: [] }),
     ...checkDeadlines(seen.overdue),
-    ...checkRecovery(FAULT, recovery).violations,
+    ...findRecoveryViolations(FAULT, recovery).violations,
   ];
 }
 

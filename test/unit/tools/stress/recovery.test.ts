@@ -1,6 +1,6 @@
 /** How `npm run stress` checks that a cluster has recovered. */
 import { expect, test } from "vitest";
-import { checkRecovery } from "../../../../scripts/campaigns/stress/recovery.ts";
+import { findRecoveryViolations } from "../../../../scripts/campaigns/stress/recovery.ts";
 import type { FailedCall } from "../../../support/processes/client-history.ts";
 
 const at = (ms: number): bigint => BigInt(ms) * 1_000_000n;
@@ -29,8 +29,8 @@ function checkRun({
   answeredAt = EVERY_SECOND,
   waitedMs = 0,
   fault = FAULT,
-}): ReturnType<typeof checkRecovery> {
-  return checkRecovery(fault, { failed: calls, answeredAt, waitedMs: () => waitedMs });
+}): ReturnType<typeof findRecoveryViolations> {
+  return findRecoveryViolations(fault, { failed: calls, answeredAt, waitedMs: () => waitedMs });
 }
 
 test("calls may fail during a fault, and if they begin soon after it", () => {

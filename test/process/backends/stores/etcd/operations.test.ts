@@ -211,7 +211,7 @@ describe.skipIf(isMissing("etcd"))("the commands for servers on etcd", () => {
     }
     isOver = true;
     await running;
-    expect(claimants.check(), `SEED=${seed}`).toEqual([]);
+    expect(claimants.findViolations(), `SEED=${seed}`).toEqual([]);
     expect(claimants.failures).toBeGreaterThan(0);
     expect(await onEtcd("doctor")).toMatchObject({ code: 0 });
   });

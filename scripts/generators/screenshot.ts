@@ -33,7 +33,8 @@ try {
   const endsAt = performance.now() + PATIENCE_MS;
   for (;;) {
     const { health, warnings } = (await (await fetch(`${url()}status.json`)).json()) as Status;
-    if (health === "ok") break;
+    // A note, such as one about a stalled event loop, leaves the health ok but appears on the page.
+    if (health === "ok" && warnings.length === 0) break;
     if (performance.now() > endsAt) {
       console.error(`the cluster is ${health}:`, warnings);
       process.exitCode = 1;

@@ -1,5 +1,5 @@
 /** `eraseWithinDays` on real files, whose log segments are too large to fill while idle. */
-import { readdirSync, readFileSync } from "node:fs";
+import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { startNode } from "../../../src/app/index.ts";
@@ -13,6 +13,8 @@ import { Processes } from "../../support/processes/server-process.ts";
 const SECRET = "12 Secret Street";
 const IDS = [1, 2, 3];
 const eraseWithinDays = 0.001;
+/** Idle nodes cannot fill a new segment of this size during the test. */
+const LARGE_SEGMENT_BYTES = 4 * 1024 * 1024;
 
 function search(root: string, text: string): string[] {
   return readdirSync(root, { recursive: true, encoding: "utf8" }).filter((name) => {
@@ -24,6 +26,13 @@ function search(root: string, text: string): string[] {
       throw error;
     }
   });
+}
+
+/** Returns the size of the segment to which a node appends. */
+function measureNewestSegment(directory: string): number {
+  const log = join(directory, "log");
+  const segments = readdirSync(log).filter((name) => name.endsWith(".seg"));
+  return statSync(join(log, segments.sort().at(-1) ?? expect.fail())).size;
 }
 
 test("no file of three idle nodes or their archives keeps an erased value", {
@@ -52,8 +61,10 @@ test("no file of three idle nodes or their archives keeps an erased value", {
   for (const node of nodes) onTestFinished(() => node.close());
   for (const node of nodes) await node.waitFor(() => node.status().archive?.ranges[0]);
   const { note } = nodes[0]?.machines.bank ?? expect.fail();
-  // These fill the small first segment.
-  for (const key of [1, 2]) await note([key, "x".repeat(200_000)]);
+  // The first segments are short. Upkeep alone would fill one, and so erase the value by accident.
+  const isShort = (id: number) =>
+    measureNewestSegment(join(root, `data-${id}`)) < LARGE_SEGMENT_BYTES;
+  while (IDS.some(isShort)) await note([1, "x".repeat(200_000)]);
   await note([0, SECRET]);
   await note([0, "34 Public Road"]);
   // A search blocks the event loop that the nodes share, so polling would starve their archives.

@@ -1,6 +1,7 @@
 import type { Mutant } from "./mutant.ts";
 
 const jetstream = ["test/process/backends/logs/jetstream.test.ts"] as const;
+const unanswered = ["test/unit/backends/logs/jetstream-unanswered.test.ts"] as const;
 const postgres = ["test/process/backends/logs/postgres.test.ts"] as const;
 const servers = ["test/process/backends/logs/postgres-servers.test.ts"] as const;
 
@@ -48,6 +49,39 @@ export const LOG_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: jetstream,
+  },
+  {
+    name: "an unanswered JetStream query is repeated for less than three elections",
+    edits: [
+      {
+        file: "src/backends/logs/jetstream/unanswered.ts",
+        find: "REPEAT_MS = 30_000",
+        replace: "REPEAT_MS = 10_000",
+      },
+    ],
+    tests: unanswered,
+  },
+  {
+    name: "an unanswered JetStream query is repeated without a limit",
+    edits: [
+      {
+        file: "src/backends/logs/jetstream/unanswered.ts",
+        find: "endsAt ??= ",
+        replace: "endsAt = ",
+      },
+    ],
+    tests: unanswered,
+  },
+  {
+    name: "an unanswered JetStream query is repeated without a pause",
+    edits: [
+      {
+        file: "src/backends/logs/jetstream/unanswered.ts",
+        find: "PAUSE_MS = 250",
+        replace: "PAUSE_MS = 5",
+      },
+    ],
+    tests: unanswered,
   },
   {
     name: "the PostgreSQL log connects without a time limit",

@@ -5,6 +5,7 @@ import { type JetStreamLogOptions, resolveOptions } from "./options.ts";
 import { readStream } from "./read.ts";
 import { checkSettings } from "./settings.ts";
 import { SnapshotBucket } from "./snapshots.ts";
+import { repeatUntilAnswered } from "./unanswered.ts";
 
 /**
  * Opens an existing stream and bucket as the `backend` of `openHostLog`. Call `close()` after you
@@ -15,7 +16,8 @@ import { SnapshotBucket } from "./snapshots.ts";
  * While a node replays messages of about 1 MB, a server can disconnect it as a slow consumer, and
  * it then reconnects and continues.
  * @throws OracleError TSO_INVALID_OPTION if the client, the stream or the bucket is missing, or if a
- * setting can lose an entry. Throws an error of the client if JetStream cannot be reached.
+ * setting can lose an entry. Throws an error of the client if no server can be reached, or if
+ * JetStream still does not answer 30 seconds after a request has first failed.
  * @category Start here
  */
 export async function createJetStreamLog(
@@ -25,13 +27,14 @@ export async function createJetStreamLog(
   const { stream, subject, deletesEntries } = resolved;
   const connection = await openConnection(resolved);
   const bucket = new SnapshotBucket(connection, resolved.snapshots);
+  const { authentication, client, streams } = connection;
+  const query = <T>(read: () => Promise<T>) => repeatUntilAnswered(() => authentication.run(read));
   try {
-    await checkSettings(connection, resolved, bucket.stream);
+    await query(() => checkSettings(connection, resolved, bucket.stream));
   } catch (error) {
     await connection.nats.close();
     throw error;
   }
-  const { authentication, client, streams } = connection;
   const trim = async (before: number): Promise<void> => {
     // nats-server 2.10 to 2.12 take `seq: 1` to mean the whole stream.
     if (deletesEntries && before > 1) await streams.purge(stream, { seq: before });
@@ -42,7 +45,7 @@ export async function createJetStreamLog(
     append: async (bytes) => (await authentication.run(() => client.publish(subject, bytes))).seq,
     read: (from, signal) => readStream(connection, stream, from, signal),
     saveSnapshot: (position, bytes) => authentication.run(() => bucket.save(position, bytes)),
-    loadSnapshot: () => authentication.run(() => bucket.load()),
+    loadSnapshot: () => query(() => bucket.load()),
     trim: (before) => authentication.run(() => trim(before)),
     close: () => connection.nats.close(),
   };

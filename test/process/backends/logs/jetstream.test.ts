@@ -122,6 +122,32 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
     expect(await backend.loadSnapshot()).toEqual(Buffer.from(ENTRY));
   });
 
+  test.for(["stream_info_response", "stream_names_response"])(
+    "the log opens although its first %s is lost",
+    async (type) => {
+      let replies = 0;
+      const chunk = (bytes: Buffer) =>
+        bytes.includes(type) && ++replies === 1 ? undefined : bytes;
+      const { backend } = await createBehindProxy(() => ({ responses: { chunk } }));
+      expect(replies).toBeGreaterThan(1);
+      expect(await backend.append(ENTRY)).toBe(1);
+    },
+  );
+
+  test("a snapshot loads although a reply is lost", async () => {
+    let isLossDue = false;
+    const chunk = (bytes: Buffer) => {
+      if (!isLossDue || !bytes.includes("stream_msg_get_response")) return bytes;
+      isLossDue = false;
+      return undefined;
+    };
+    const { backend } = await createBehindProxy(() => ({ responses: { chunk } }));
+    await backend.saveSnapshot(1, ENTRY);
+    isLossDue = true;
+    expect(await backend.loadSnapshot()).toEqual(Buffer.from(ENTRY));
+    expect(isLossDue).toBe(false);
+  });
+
   test("a read follows the log until it is aborted, and then deletes its consumer", async () => {
     const backend = await create();
     const reading = new AbortController();

@@ -25,10 +25,11 @@ export type Release =
   | "0.7.0"
   | "0.8.0"
   | "0.9.0"
-  | "0.10.0";
+  | "0.10.0"
+  | "0.11.0";
 
 /** The release that users upgrade from. `check-release.ts` compares it with the changelog. */
-export const PREVIOUS_RELEASE: Release = "0.10.0";
+export const PREVIOUS_RELEASE: Release = "0.11.0";
 
 /**
  * Unpacks a release into an empty directory, with links to its dependencies. Returns its command.

@@ -6,7 +6,7 @@
  * have an older release.
  */
 import { OracleError } from "../../lib/base/errors.ts";
-import { FAILURE_WORDS as WORDS } from "../../lib/base/released-wording.ts";
+import { FAILURE_WORDS as WORDS } from "../../lib/base/protocol-wording.ts";
 import { VALUE_BYTES_MAX } from "../../machine/encoding/limits.ts";
 
 /** The name of the command or query in which each error arose. */

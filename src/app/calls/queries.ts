@@ -2,7 +2,7 @@
 
 import type { CallLimits } from "../../client/limits.ts";
 import { type ErrorCode, OracleError } from "../../lib/base/errors.ts";
-import { FAILURE_WORDS } from "../../lib/base/released-wording.ts";
+import { FAILURE_WORDS } from "../../lib/base/protocol-wording.ts";
 import type { PeerTimers } from "../../lib/platform/timers.ts";
 import type { RunQuery } from "../../machine/definition.ts";
 import { decodeValue, encodeValue } from "../../machine/encoding/values.ts";

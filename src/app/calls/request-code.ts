@@ -4,7 +4,7 @@
  * time limit, because each limit starts a thread.
  */
 import { OracleError } from "../../lib/base/errors.ts";
-import { FAILURE_WORDS } from "../../lib/base/released-wording.ts";
+import { FAILURE_WORDS } from "../../lib/base/protocol-wording.ts";
 import { runDetached } from "../../lib/platform/context.ts";
 import type { PeerTimers } from "../../lib/platform/timers.ts";
 import { describeThrown } from "../../machine/transaction.ts";

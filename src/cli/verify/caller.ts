@@ -2,7 +2,7 @@
 
 import { GrpcTransport } from "../../client/connection/grpc-transport.ts";
 import type { Messages, Reply } from "../../client/connection/transport.ts";
-import { NOT_LEADER } from "../../lib/base/released-wording.ts";
+import { NOT_LEADER } from "../../lib/base/protocol-wording.ts";
 import type { Endpoint } from "../../lib/net/endpoint.ts";
 import type { ClientTls } from "../../lib/net/tls.ts";
 import { readHint } from "./rules/hint.ts";

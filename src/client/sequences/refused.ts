@@ -1,6 +1,6 @@
 /** The refusal of one request in a `ClaimSeq` call, and its conversion to an error. */
 import { type ErrorCode, OracleError } from "../../lib/base/errors.ts";
-import { OVERLOAD } from "../../lib/base/released-wording.ts";
+import { OVERLOAD } from "../../lib/base/protocol-wording.ts";
 import { Status } from "../../lib/grpc/core/status.ts";
 import { ACCESS_CODES } from "../routing/verdict.ts";
 

@@ -4,7 +4,7 @@
  */
 import { inspect, types } from "node:util";
 import { OracleError } from "../../lib/base/errors.ts";
-import { FAILURE_WORDS } from "../../lib/base/released-wording.ts";
+import { FAILURE_WORDS } from "../../lib/base/protocol-wording.ts";
 import { decodeValue } from "../encoding/values.ts";
 import type { IndexSpec, StoredIndex } from "./catalog.ts";
 import {

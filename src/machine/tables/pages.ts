@@ -3,7 +3,7 @@ import { inspect } from "node:util";
 import { crc32 } from "node:zlib";
 import { OracleError } from "../../lib/base/errors.ts";
 import { integerArgument } from "../../lib/base/options.ts";
-import { FAILURE_WORDS } from "../../lib/base/released-wording.ts";
+import { FAILURE_WORDS } from "../../lib/base/protocol-wording.ts";
 import { encodeValue } from "../encoding/values.ts";
 import { compareKeys, decodePosition, type Key, type Position } from "./keys.ts";
 import { type Bounds, type GivenRange, scanRows } from "./ranges.ts";

@@ -4,7 +4,7 @@ import { X509Certificate } from "node:crypto";
 import { LogLimiter } from "../../lib/base/log-limiter.ts";
 import type { Logger } from "../../lib/base/logger.ts";
 import { nameOption } from "../../lib/base/option-names.ts";
-import { DENIED_USER } from "../../lib/base/released-wording.ts";
+import { DENIED_USER } from "../../lib/base/protocol-wording.ts";
 import type { Caller } from "../../lib/grpc/core/service.ts";
 import { Status } from "../../lib/grpc/core/status.ts";
 import { failed, type Refused } from "../shared/answer.ts";

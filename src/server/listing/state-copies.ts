@@ -3,7 +3,7 @@
  * live state continues to change.
  */
 import { OracleError } from "../../lib/base/errors.ts";
-import { OVERLOAD } from "../../lib/base/released-wording.ts";
+import { OVERLOAD } from "../../lib/base/protocol-wording.ts";
 import type { CopyStateRequest, CopyStateResponse } from "../../lib/gen/tsoracle/node/v1/node.ts";
 import { Status } from "../../lib/grpc/core/status.ts";
 import type { ServerTimers } from "../../lib/platform/timers.ts";

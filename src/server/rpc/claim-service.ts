@@ -1,6 +1,6 @@
 /** The methods of `tsoracle.node.v1` for claims and sessions. */
 import { epochParts } from "../../lib/base/epoch.ts";
-import { OVERLOAD } from "../../lib/base/released-wording.ts";
+import { OVERLOAD } from "../../lib/base/protocol-wording.ts";
 import {
   ClaimSeqRequest,
   ClaimSeqResponse,

@@ -1,6 +1,6 @@
 /** The states that `grpc.health.v1` reports, and the callers that watch them. */
 
-import { OVERLOAD } from "../../lib/base/released-wording.ts";
+import { OVERLOAD } from "../../lib/base/protocol-wording.ts";
 import {
   HealthCheckResponse,
   HealthCheckResponse_ServingStatus,

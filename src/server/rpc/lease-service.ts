@@ -1,6 +1,6 @@
 /** The methods of `tsoracle.node.v1` for leases. */
 import { epochParts } from "../../lib/base/epoch.ts";
-import { OVERLOAD } from "../../lib/base/released-wording.ts";
+import { OVERLOAD } from "../../lib/base/protocol-wording.ts";
 import {
   AcquireExclusiveLeaseRequest,
   AcquireExclusiveLeaseResponse,

@@ -3,7 +3,7 @@
  * `docs/reference/grpc.md`.
  */
 import { epochParts } from "../../lib/base/epoch.ts";
-import { LEASE_WORDS } from "../../lib/base/released-wording.ts";
+import { LEASE_WORDS } from "../../lib/base/protocol-wording.ts";
 import {
   AcquireLeaseRequest,
   AcquireLeaseResponse,

@@ -3,7 +3,7 @@
  * lease lasts for at least its TTL after its request was sent.
  */
 
-import { isLeaseGone } from "../../../lib/base/released-wording.ts";
+import { isLeaseGone } from "../../../lib/base/protocol-wording.ts";
 import { counted } from "../../../lib/platform/format.ts";
 import {
   checkLeases,

@@ -1,6 +1,6 @@
 /** Checks the guarantees of each response and each node: statuses, fields and leader hints. */
 
-import { NOT_LEADER } from "../../../lib/base/released-wording.ts";
+import { NOT_LEADER } from "../../../lib/base/protocol-wording.ts";
 import { Status, statusName } from "../../../lib/grpc/core/status.ts";
 import type { Endpoint } from "../../../lib/net/endpoint.ts";
 import { counted } from "../../../lib/platform/format.ts";

@@ -1,6 +1,6 @@
 /** Determines which requests a server must answer, and reports guarantees that lack responses. */
 
-import { RUST_WORDS } from "../../../lib/base/released-wording.ts";
+import { RUST_WORDS } from "../../../lib/base/protocol-wording.ts";
 import { Status } from "../../../lib/grpc/core/status.ts";
 import { GRANT_COUNT_MAX } from "../../../oracle/rules/timestamp.ts";
 import { type Call, type Finding, methodName, type PublicMethod } from "./history.ts";

@@ -1,5 +1,5 @@
 import { isError } from "../../base/errors.ts";
-import { OVERLOAD } from "../../base/released-wording.ts";
+import { OVERLOAD } from "../../base/protocol-wording.ts";
 import { Status } from "./status.ts";
 
 /**

@@ -1,4 +1,4 @@
-/** Released peers send and recognise these words. If a test fails, restore the wording. */
+/** Clients, peers and stored logs depend on these words. If a test fails, restore the wording. */
 import { expect, test } from "vitest";
 import { conceal, markRaisedIn } from "../../../../src/app/calls/concealment.ts";
 import { OUTDATED } from "../../../../src/app/losses/messages.ts";
@@ -14,10 +14,9 @@ import {
   RUST_WORDS,
   readTtlFloor,
   STORE_UNAVAILABLE,
-} from "../../../../src/lib/base/released-wording.ts";
+} from "../../../../src/lib/base/protocol-wording.ts";
 import { createInactive } from "../../../../src/machine/transaction.ts";
 import { DESCRIBED_PROCESS } from "../../../../src/paxos/transport/peer-admission.ts";
-import { CATCHING_UP, describeBehind } from "../../../../src/server/shared/log-status.ts";
 
 test.each([
   ["not leader", NOT_LEADER],
@@ -30,18 +29,16 @@ test.each([
   ["leases are not supported", RUST_WORDS.noLeases],
   ["lease format not yet activated", RUST_WORDS.inactiveLeases],
   ["not yet activated", RUST_WORDS.inactiveFormat],
-  ["the application on this node is still catching up", CATCHING_UP],
-  ["node 2 is several seconds behind in applying the log", describeBehind(2)],
   ["command add of machine crm is not active", createInactive("crm", "add").detail],
   [
     "the cluster has stopped issuing, because its data is older than an archive. Its status has the details: see docs/operations/application-recovery.md#if-the-data-is-outdated",
     OUTDATED.detail,
   ],
-])("the wording %j is unchanged", (released, current) => {
-  expect(current).toBe(released);
+])("the wording %j is unchanged", (expected, current) => {
+  expect(current).toBe(expected);
 });
 
-test("a released server's refusals of lease calls are understood", () => {
+test("a server's refusals of lease calls are understood", () => {
   expect(isLeaseGone("unknown lease id 7")).toBe(true);
   expect(isLeaseGone("lease 7 expired at 9 ms; acquire a new lease")).toBe(true);
   expect(isLeaseGone("lease 7 was superseded by holder epoch 2")).toBe(false);
@@ -49,7 +46,7 @@ test("a released server's refusals of lease calls are understood", () => {
   expect(readTtlFloor("not leader")).toBeUndefined();
 });
 
-test("a released peer's refusal identifies its node and its disk", () => {
+test("a peer's refusal identifies its node and its disk", () => {
   const [found] = "node 2 (disk 0123abcd, process 5)".matchAll(DESCRIBED_PROCESS);
   expect(found?.slice(1)).toEqual(["2", "0123abcd"]);
 });

@@ -11,7 +11,7 @@ import { toRowBytes } from "../../machine/tables/rows.ts";
 import { decodeWrites } from "../../machine/tables/writes.ts";
 import type { HistoryEvent } from "../archive/history.ts";
 import { escapeControls, formatJson } from "../io/print.ts";
-import { BYTE_ORDER_MARK, formatSheetLine, markAsText } from "./formats.ts";
+import { BYTE_ORDER_MARK, formatSheetLine, markAsText } from "./csv-lines.ts";
 
 /** A row as a command or a base has it. It is undefined if the command deleted it. */
 export type Version = readonly [key: Position, row: string | undefined];

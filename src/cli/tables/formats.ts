@@ -7,6 +7,7 @@ import { formatValue } from "../../machine/json/format.ts";
 import type { Position } from "../../machine/tables/keys.ts";
 import { type Rows, toRowBytes } from "../../machine/tables/rows.ts";
 import type { Reporter } from "../../recovery/reporter.ts";
+import { BYTE_ORDER_MARK, formatPlainLine, formatSheetLine } from "./csv-lines.ts";
 
 /** The rows to export, in order. They can be iterated repeatedly. */
 export type Selection = Pick<Rows, "size" | "entries">;
@@ -28,18 +29,6 @@ export function formatJsonLine(key: Position, row: string): string {
 
 /** The width of a sheet in Excel and LibreOffice. */
 const COLUMNS_MAX = 16_384;
-/** Without it, Excel does not read the file as UTF-8. */
-export const BYTE_ORDER_MARK = "\ufeff";
-/**
- * The position before a sign that could start a formula. A spreadsheet that expects another
- * delimiter ignores the quotes, so a cell can also start after a semicolon, tab or line break.
- */
-const FORMULA = /(?=[-+=@－＋＝＠])(?<=(?:^|[;\t\r\n])[\s"\p{C}]*)/gu;
-/** Digits that a spreadsheet would alter: it drops leading zeros, and keeps only 15 digits. */
-const FRAGILE_DIGITS = /^\s*-?(?:0\d+|[\d.]{16,}|[\d.]+e[-+]?\d+)\s*$/i;
-const NEGATIVE_NUMBER = /^-\d*\.?\d+$/;
-/** A word that can be a part of a date, a time or an amount, such as `Dez`, `pm` or `EUR`. */
-const WORD_OF_VALUE = /^(?:.{1,4}$|jan|feb|mar|apr|jun|jul|aug|sep|o[ck]t|nov|de[cz])|day$/iu;
 const KEY_COLUMN = /^key(\.|$)/;
 
 /** @throws ExitError before the first line if the rows have too many different fields. */
@@ -50,28 +39,12 @@ export function* formatCsv(
 ): Iterable<string> {
   if (listed !== undefined) warnOfAbsentColumns(rows, listed, reporter);
   const columns = listed ?? findColumns(rows, reporter);
-  const formatLine = (values: readonly unknown[]): string =>
-    isPlain ? `${values.map(formatPlainCell).join()}\n` : formatSheetLine(values);
+  const formatLine = isPlain ? formatPlainLine : formatSheetLine;
   yield (isPlain ? "" : BYTE_ORDER_MARK) + formatLine(columns);
   for (const [key, row] of scan(rows, "exporting", reporter)) {
     const cells = splitIntoCells(key, row);
     yield formatLine(columns.map((name) => cells.get(name)));
   }
-}
-
-/** Formats a line of CSV in which a spreadsheet finds no formula. */
-export function formatSheetLine(values: readonly unknown[]): string {
-  return `${values.map(formatCell).join()}\r\n`;
-}
-
-/**
- * Adds an apostrophe if a spreadsheet could read the text as a number, a date or a boolean. The
- * cells of a table do not get it, because a string there may be meant as an amount.
- */
-export function markAsText(text: string): string {
-  const words: readonly string[] = text.match(/\p{L}+/gu) ?? [];
-  const isNumeric = /\p{Nd}/u.test(text) && words.every((word) => WORD_OF_VALUE.test(word));
-  return isNumeric || /^(?:true|false)$/i.test(text.trim()) ? `'${text}` : text;
 }
 
 /** Warns if the same rows in another order could have given another order of fields. */
@@ -130,33 +103,6 @@ function splitIntoCells(key: Position, stored: string): ReadonlyMap<string, unkn
     cells.set(/^(key|row)(\.|$)/.test(name) ? `row.${name}` : name, value);
   }
   return cells;
-}
-
-function formatCell(value: unknown): string {
-  if (value === undefined || value === null) return "";
-  if (typeof value === "boolean") return String(value);
-  if (typeof value === "number" || typeof value === "bigint") {
-    return value > -1e15 && value < 1e15 ? String(value) : `"'${value}"`;
-  }
-  if (types.isDate(value)) return formatCell(value.toISOString());
-  if (isBytes(value)) return formatCell(Buffer.from(value).toString("base64"));
-  const text = typeof value === "string" ? value : formatValue(value);
-  if (FRAGILE_DIGITS.test(text)) return quote(`'${text}`);
-  return quote(NEGATIVE_NUMBER.test(text) ? text : text.replace(FORMULA, "'"));
-}
-
-/** Follows PostgreSQL's `COPY`: only an unquoted empty cell is null, and bytes are in hex. */
-function formatPlainCell(value: unknown): string {
-  if (value === undefined || value === null) return "";
-  if (typeof value === "string") return quote(value);
-  if (typeof value !== "object") return String(value);
-  if (types.isDate(value)) return value.toISOString();
-  if (isBytes(value)) return `\\x${Buffer.from(value).toString("hex")}`;
-  return quote(formatValue(value));
-}
-
-function quote(text: string): string {
-  return `"${text.replaceAll('"', '""')}"`;
 }
 
 function* scan(rows: Selection, label: string, reporter: Reporter): Iterable<[Position, string]> {

@@ -36,7 +36,6 @@ export const step = fc.oneof(
   kind(4, "read", { node }),
   kind(3, "timestamp", { node }),
   kind(4, "number", { node }),
-  kind(1, "allow-switch", { node }),
   kind(10, "pass", { ms: fc.constantFrom(1, 5, 15, 40, 300, 1_500) }),
   kind(2, "kill", { node }),
   kind(2, "restart", { node }),
@@ -67,19 +66,14 @@ type Release = { ledger: ReturnType<typeof createReleases<Receipt>>["v2"] };
 
 /** Gives each start of a node different code, and each run of a command a different value. */
 export class Builds {
-  canEdit: boolean;
   readonly #prng = createPrng(2);
   #edits = 0;
 
-  constructor(canEdit: boolean) {
-    this.canEdit = canEdit;
-  }
-
   of(release: number): () => Release {
     return () => {
-      const edit = this.canEdit ? ++this.#edits : 0;
-      const { v1, v1b, v2 } = createReleases<Receipt>((number, { isRandom }) => {
-        const mark = `${edit}/${isRandom ? this.#prng.next() : ""}`;
+      const edit = ++this.#edits;
+      const { v1, v1b, v2 } = createReleases<Receipt>((number) => {
+        const mark = `${edit}/${this.#prng.next()}`;
         return { result: [number, mark], mark };
       });
       return { ledger: [v1, v1b, v2][release] as typeof v2 };
@@ -106,12 +100,10 @@ export class Run {
   readonly #faults = new Set<string>();
   readonly #prng = createPrng(1);
   readonly #builds: Builds;
-  #isSwitchAllowed: boolean;
   #clock = 0;
 
   constructor(cluster: Run["cluster"], builds: Builds) {
     this.#builds = builds;
-    this.#isSwitchAllowed = builds.canEdit;
     this.cluster = cluster;
   }
 
@@ -123,14 +115,12 @@ export class Run {
   async take(step: Step): Promise<void> {
     const { cluster } = this;
     if (step.type === "pass") return cluster.pass(step.ms);
-    if (step.type === "allow-switch") return this.allowSwitch();
     // Half of the failures hit the leader.
     const id = cluster.ids[step.node] ?? cluster.leader ?? 1;
     if (step.type === "restart") return cluster.ids.forEach((each) => void cluster.restart(each));
     if (step.type === "release") return cluster.release();
     if (!cluster.isRunning(id)) return;
     const running = cluster.node(id);
-    this.#builds.canEdit ||= running.status().machines[0]?.canEditCommands === true;
     switch (step.type) {
       case "call":
         if (step.garbles) this.#garble(id);
@@ -202,18 +192,6 @@ export class Run {
     }
   }
 
-  /** Restarts the nodes without `replication: "inputs"`, and lets later steps disturb the switch. */
-  async allowSwitch(): Promise<void> {
-    if (this.#isSwitchAllowed) return;
-    this.#isSwitchAllowed = true;
-    for (const id of [1, 2, 3, 4]) this.cluster.setReplication(id, undefined);
-    for (const id of this.cluster.ids) {
-      this.cluster.kill(id);
-      this.cluster.restart(id);
-      await this.cluster.pass(700);
-    }
-  }
-
   call(
     id: number,
     {
@@ -226,12 +204,7 @@ export class Run {
     const abort = new AbortController();
     if (abortsAfterMs >= 0) void this.cluster.pass(abortsAfterMs).then(() => abort.abort());
     const command = isNew && this.releases.has(id) ? "reissue" : "issue";
-    const revision = process.parts.application.machines.get("ledger")?.machine.state.revision;
-    const order = {
-      id: this.calls.length,
-      fails,
-      isRandom: this.#builds.canEdit || revision !== 0,
-    };
+    const order = { id: this.calls.length, fails };
     const result = process.machines.ledger[command](order, { signal: abort.signal });
     this.#track(this.calls, { process: process as object }, result);
   }

@@ -11,7 +11,6 @@ export interface Entry {
 export interface Order {
   readonly id: number;
   readonly fails?: boolean;
-  readonly isRandom?: boolean;
 }
 
 const state = { records: table<bigint, Entry>() };
@@ -19,7 +18,7 @@ const state2 = { ...state, numbers: table<number, bigint>() };
 
 /** @param finish returns the result of a command, and what it adds to its entry */
 export function createReleases<Result extends bigint | readonly unknown[]>(
-  finish: (number: bigint, order: Order) => { readonly result: Result; readonly mark?: string },
+  finish: (number: bigint) => { readonly result: Result; readonly mark?: string },
 ) {
   const record = (
     { records }: State<typeof state>,
@@ -28,7 +27,7 @@ export function createReleases<Result extends bigint | readonly unknown[]>(
     version: number,
   ) => {
     const number = tx.nextNumber("records", { first: 1n });
-    const { result, ...added } = finish(number, order);
+    const { result, ...added } = finish(number);
     records.set(number, { id: order.id, at: tx.timestamp, version, ...added });
     if (order.fails) tx.refuse("as ordered");
     return { number, result };

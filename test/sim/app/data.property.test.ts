@@ -89,7 +89,7 @@ class StockBuilds extends Builds {
   readonly #keepsUnique: boolean;
 
   constructor(seed: number, retentions: readonly [number, ...number[]], keepsUnique: boolean) {
-    super(true);
+    super();
     this.#keepsUnique = keepsUnique;
     this.#prng = createPrng(seed);
     this.#retentions = retentions;

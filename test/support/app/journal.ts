@@ -85,9 +85,7 @@ export class Journal {
       isLate: () => false,
       findWriteLimit: () => 0,
       quota: () => undefined,
-      allowsBuiltIns: true,
-      allowsAudit: true,
-      allowsNoOpDeletes: true,
+      allowsRepairs: true,
       clientRoom: 2 ** 30,
       ...parts,
     });

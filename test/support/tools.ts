@@ -4,7 +4,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { messageOf } from "../../src/lib/base/errors.ts";
-import { findRocksBinding } from "../../src/paxos/storage/rocksdb/thread.ts";
+import { checkRocksBinding } from "../../src/paxos/storage/rocksdb/thread.ts";
 
 export const ETCD = process.env["ETCD"] ?? "/usr/bin/etcd";
 export const CHROMIUM = process.env["CHROMIUM"] ?? "/usr/bin/chromium";
@@ -67,7 +67,7 @@ export function isMissing(...tools: readonly (keyof typeof PROBES)[]): boolean {
 
 /** Like `isMissing`, for the RocksDB package, which must also work on this processor. */
 export function isRocksdbMissing(): Promise<boolean> {
-  return findRocksBinding().then(
+  return checkRocksBinding().then(
     () => false,
     (error: unknown) => allowSkipping(messageOf(error)),
   );

@@ -89,7 +89,7 @@ export class LeaseProbe {
    */
   async run(): Promise<void> {
     if (performance.now() < this.#next) return;
-    const ttlMs = await this.findShortestTtl();
+    const ttlMs = await this.probeShortestTtl();
     if (ttlMs === undefined) return; // there is no leader, or leases are not supported
     this.#next = performance.now() + 2 * Number(ttlMs);
     this.#leases += 1;
@@ -127,7 +127,7 @@ export class LeaseProbe {
   }
 
   /** Finds the shortest TTL by requesting a TTL of 0. The refusal contains the server's bounds. */
-  async findShortestTtl(): Promise<bigint | undefined> {
+  async probeShortestTtl(): Promise<bigint | undefined> {
     if (this.#ttlMs !== undefined) return this.#ttlMs;
     const holder = Buffer.from(this.#run);
     const reply = await this.#caller.callLeader("acquireLease", {

@@ -70,10 +70,10 @@ export async function verify(options: VerifyOptions): Promise<Verified> {
     requireTsoracleServer(calls);
     requireRights(calls);
     if (signal.aborted) end();
-    await findLeader(caller, timeoutMs, over.signal);
+    await waitForLeader(caller, timeoutMs, over.signal);
     const blocks = await drawBlocks(caller);
     const lease = new LeaseProbe(caller, over.signal);
-    if (options.leases) await lease.findShortestTtl();
+    if (options.leases) await lease.probeShortestTtl();
     requireRights(calls); // now also for sequences and leases
     load = new LoadProcesses(createPlans(options, blocks), (more) => more.forEach(record));
     load.ended.then(end, end); // `stop` reports any failure
@@ -158,7 +158,11 @@ function requireRights(calls: readonly Call[]): void {
 }
 
 /** Waits up to `timeoutMs` for a leader. Without one, the run reports guarantees as unchecked. */
-async function findLeader(caller: Caller, timeoutMs: number, signal: AbortSignal): Promise<void> {
+async function waitForLeader(
+  caller: Caller,
+  timeoutMs: number,
+  signal: AbortSignal,
+): Promise<void> {
   const until = performance.now() + timeoutMs;
   while ((await caller.callLeader("getTs", { count: 1 })).type !== "answer") {
     if (performance.now() > until || !(await pause(ELECTION_MS, signal))) return;

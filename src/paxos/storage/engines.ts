@@ -47,7 +47,7 @@ export async function checkEngine({
       `: use ${formatOption(stored)}${origin}. Keep the directory, which is unchanged. To change the engine, add a new node and then remove this one`,
     );
   }
-  if (engine === "rocksdb") await (await import("./rocksdb/thread.ts")).findRocksBinding();
+  if (engine === "rocksdb") await (await import("./rocksdb/thread.ts")).checkRocksBinding();
 }
 
 /** Returns `undefined` for any other directory, which the engine creates or refuses. */

@@ -54,7 +54,7 @@ export class Layout {
       index === pinned || this.#passes(index, patterns) ? [index] : [],
     );
     this.#isShown = new Set(this.shown);
-    this.#findArrows();
+    this.#updateArrows();
     this.arrange(this.scale, this.zoom);
   }
 
@@ -226,7 +226,7 @@ export class Layout {
     });
   }
 
-  #findArrows(): void {
+  #updateArrows(): void {
     const arrows: Arrow[] = [];
     for (const [message, { sent, received }] of this.data.messages.entries()) {
       const ends = received.filter(

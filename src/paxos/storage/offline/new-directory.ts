@@ -23,7 +23,7 @@ import type { Entry } from "../../core/model/entry.ts";
 import type { Image, PersistOp } from "../../core/model/image.ts";
 import type { Charter } from "../../forming/charter.ts";
 import {
-  findDirectory,
+  checkLogDirectory,
   INCOMPLETE,
   isLogDirectory,
   type LogDirectory,
@@ -157,7 +157,7 @@ async function deleteFiles(disk: Disk, { log, snapshots }: LogDirectory): Promis
  */
 async function isMarked(disk: Disk, directory: string, mark: string): Promise<boolean> {
   if (!(await isIncomplete(disk, directory))) {
-    await findDirectory(disk, directory, "wal"); // refuses other files
+    await checkLogDirectory(disk, directory, "wal"); // refuses other files
     return false;
   }
   await disk.syncDirectory(directory); // an interrupted run may not have synced it

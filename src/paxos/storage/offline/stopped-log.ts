@@ -4,11 +4,11 @@ import { join } from "node:path";
 import { OracleError } from "../../../lib/base/errors.ts";
 import { minSlot } from "../../../lib/base/ids.ts";
 import { nodeDisk } from "../../../lib/disk/node-disk.ts";
-import { findDirectory, isLogDirectory, type LogDirectory, readEngine } from "../directory.ts";
+import { checkLogDirectory, isLogDirectory, type LogDirectory, readEngine } from "../directory.ts";
 import type { StoppedLog } from "../log-storage.ts";
 import { refuseMissingLogFile, refuseOlderState } from "../rocksdb/lost-writes.ts";
 import { openThread, Rocks, readLog, readState, takeContiguous } from "../rocksdb/reader.ts";
-import { findRocksBinding } from "../rocksdb/thread.ts";
+import { checkRocksBinding } from "../rocksdb/thread.ts";
 import { SnapshotFiles } from "../snapshot-files.ts";
 import type { Progress } from "../snapshot-metas.ts";
 import { type StoppedWal, withStoppedWal } from "./stopped-wal.ts";
@@ -48,11 +48,11 @@ export async function withStoppedRocksdb<T>(
   use: (log: StoppedLog) => Promise<T>,
   last?: (result: T) => Promise<void>,
 ): Promise<T> {
-  const parts = await findDirectory(nodeDisk, directory, "rocksdb");
+  const parts = await checkLogDirectory(nodeDisk, directory, "rocksdb");
   if (parts === undefined) {
     throw new OracleError("TSO_WRONG_FORMAT", `${directory} does not hold the data of a node`);
   }
-  const binding = await findRocksBinding();
+  const binding = await checkRocksBinding();
   const lock = await nodeDisk.lock(parts.log);
   try {
     const result = await readRocksdb({ directory, parts, binding, onProgress }, use);

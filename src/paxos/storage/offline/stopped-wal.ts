@@ -5,7 +5,7 @@ import type { Disk } from "../../../lib/disk/disk.ts";
 import { inspectLocked } from "../../../lib/disk/journal.ts";
 import { nodeDisk } from "../../../lib/disk/node-disk.ts";
 import { guardStorage } from "../../../lib/disk/storage-error.ts";
-import { findDirectory, type LogDirectory } from "../directory.ts";
+import { checkLogDirectory, type LogDirectory } from "../directory.ts";
 import { DAMAGE_REMEDY, JournalReader, readEntries } from "../journal-reader.ts";
 import type { StoppedLog } from "../log-storage.ts";
 import { SnapshotFiles } from "../snapshot-files.ts";
@@ -44,7 +44,7 @@ export async function withStoppedWal<T>(
   use: (wal: StoppedWal) => Promise<T>,
   last?: (result: T) => Promise<void>,
 ): Promise<T> {
-  const parts = await guardStorage(directory, () => findDirectory(disk, directory, "wal"));
+  const parts = await guardStorage(directory, () => checkLogDirectory(disk, directory, "wal"));
   if (parts === undefined) {
     throw new OracleError("TSO_WRONG_FORMAT", `${directory} does not hold the data of a node`);
   }

@@ -72,7 +72,7 @@ let probed: Promise<string> | undefined;
  * @throws OracleError TSO_INVALID_OPTION if it is not installed, is another release, or does not
  * work on this machine.
  */
-export function findRocksBinding(): Promise<string> {
+export function checkRocksBinding(): Promise<string> {
   probed ??= probe().catch((error: unknown) => {
     probed = undefined; // retry on the next call, in case the package is installed by then
     throw error;

@@ -14,7 +14,7 @@ import { createJournal } from "../../../../src/lib/disk/journal.ts";
 import { lockInside } from "../../../../src/lib/disk/lock-inside.ts";
 import { LockSocket } from "../../../../src/lib/disk/lock-socket.ts";
 import { nodeDisk } from "../../../../src/lib/disk/node-disk.ts";
-import { findRocksBinding } from "../../../../src/paxos/storage/rocksdb/thread.ts";
+import { checkRocksBinding } from "../../../../src/paxos/storage/rocksdb/thread.ts";
 import { reservePorts } from "../../../support/processes/ports.ts";
 import { runInstead, unpackReleasedBuild } from "../../../support/processes/released-build.ts";
 import { Processes } from "../../../support/processes/server-process.ts";
@@ -33,7 +33,7 @@ const hasNamespaces = ((): boolean => {
   }
 })();
 /** It is installed, and runs on this processor. */
-const hasRocksdb = await findRocksBinding().then(
+const hasRocksdb = await checkRocksBinding().then(
   () => true,
   () => false,
 );

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { listSegments, segmentName } from "../../../../src/lib/disk/recovery.ts";
 import { findRustDirectory } from "../../../../src/oracle/drivers/rust/directory.ts";
-import { findDirectory } from "../../../../src/paxos/storage/directory.ts";
+import { checkLogDirectory } from "../../../../src/paxos/storage/directory.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
 
 const SEGMENT = segmentName(1);
@@ -31,7 +31,7 @@ test.each([
     segments: [1],
     unfinished: [],
   });
-  expect(await findDirectory(await diskWith(name), "/data", "wal")).toBeUndefined();
+  expect(await checkLogDirectory(await diskWith(name), "/data", "wal")).toBeUndefined();
 });
 
 test("the attribute file of a segment is not taken for a journal", async () => {
@@ -63,7 +63,7 @@ describe("the advice about another file keeps the data:", () => {
     [["log", "snapshots"], "log may belong to the data"],
     [["notes.txt"], "check the path."],
   ])("a node finds %j", async (names, advice) => {
-    await expect(findDirectory(await diskWith(...names), "/data", "wal")).rejects.toThrow(
+    await expect(checkLogDirectory(await diskWith(...names), "/data", "wal")).rejects.toThrow(
       `/data/${names[0]} does not belong in a node's data directory: ${advice}`,
     );
   });

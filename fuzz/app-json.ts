@@ -3,7 +3,6 @@
  * a value that survives formatting and parsing. It must accept nothing that `JSON.parse` refuses.
  */
 import { deepStrictEqual } from "node:assert";
-import { removeByteOrderMark } from "../src/lib/base/encoding/bytes.ts";
 import { OracleError } from "../src/lib/base/errors.ts";
 import { formatValue } from "../src/machine/json/format.ts";
 import { parseValue } from "../src/machine/json/parse.ts";
@@ -33,7 +32,7 @@ await main({
       if (error instanceof OracleError && error.code === "TSO_INVALID_ARGUMENT") return;
       throw error;
     }
-    const plain: unknown = JSON.parse(removeByteOrderMark(text));
+    const plain: unknown = JSON.parse(text);
     if (!/\$|\\u0024/.test(text)) deepStrictEqual(value, plain);
     // The tag of -0 adds a level, which may exceed the limit.
     if (text.split(/[[{]/).length > 66) return;

@@ -14,6 +14,7 @@ import {
   parseWhole,
 } from "../src/cli/options/values.ts";
 import { addServe } from "../src/cli/serve/serve.ts";
+import { decodeText } from "../src/lib/base/encoding/text-file.ts";
 import { EXIT, ExitError } from "../src/lib/base/exit-codes.ts";
 import type { NodeId } from "../src/lib/base/ids.ts";
 import { main } from "./harness.ts";
@@ -139,7 +140,7 @@ async function checkFile(
     }
     return;
   }
-  for (const [key, value] of Object.entries(JSON.parse(new TextDecoder().decode(content)))) {
+  for (const [key, value] of Object.entries(JSON.parse(decodeText(PATH, content)))) {
     const option = command.options.find(({ long }) => long === `--${key}`);
     const isAllowed =
       option?.isBoolean() || option?.negate

@@ -8,6 +8,7 @@ import { createHash } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { decodeText } from "../src/lib/base/encoding/text-file.ts";
 import { U64_MAX } from "../src/lib/base/encoding/u64.ts";
 import { OracleError } from "../src/lib/base/errors.ts";
 import { EXIT, ExitError } from "../src/lib/base/exit-codes.ts";
@@ -16,7 +17,6 @@ import { convertRustState } from "../src/oracle/drivers/rust/state.ts";
 import type { OracleTables } from "../src/oracle/rules/state.ts";
 import { PHYSICAL_MS_MAX } from "../src/oracle/rules/timestamp.ts";
 import { readSequenceLines } from "../src/recovery/lists/reader.ts";
-import { decodeText } from "../src/recovery/lists/text-encoding.ts";
 import { decodeReceipt } from "../src/recovery/rust/export-receipt.ts";
 import { readReceipt } from "../src/recovery/rust/takeover-receipt.ts";
 import {

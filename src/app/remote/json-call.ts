@@ -1,6 +1,8 @@
 /** The method `Call`: one command or query with JSON values, for stock gRPC clients. */
 
 import { toFailureTrailers } from "../../client/connection/call-failure.ts";
+import { encodeUtf8 } from "../../lib/base/encoding/bytes.ts";
+import { decodeText } from "../../lib/base/encoding/text-file.ts";
 import { type ErrorCode, OracleError } from "../../lib/base/errors.ts";
 import { type CallRequest, CallResponse } from "../../lib/gen/tsoracle/app/v1/app.ts";
 import { ForwardingCall } from "../../lib/grpc/core/forwarding-call.ts";
@@ -56,7 +58,7 @@ export function createCallMethod(
     needsLeader: false,
     answer: async ({ input: json, deadlineMs, ...call }: CallRequest, admitted) => {
       try {
-        const input = json === "" ? undefined : parseValue("the input", json);
+        const input = json === "" ? undefined : parseInput(json);
         const result = await run({ ...call, input, deadlineMs: deadlineMs || undefined }, admitted);
         return ok({ result: formatValue(result) });
       } catch (error) {
@@ -97,4 +99,10 @@ function fitRefusal({ code, data }: NonNullable<OracleError["refusal"]>): string
   return [whole, { ...named, truncated: true }, { truncated: true }]
     .map(formatValue)
     .find((json) => Buffer.byteLength(json) <= REFUSAL_BYTES_MAX);
+}
+
+/** The input may be the contents of a file, with its byte order mark. */
+function parseInput(json: string): unknown {
+  const createError = (message: string) => new OracleError("TSO_INVALID_ARGUMENT", message);
+  return parseValue("the input", decodeText("the input", encodeUtf8(json), { createError }));
 }

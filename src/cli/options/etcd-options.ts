@@ -7,7 +7,7 @@ import type { Logger } from "../../lib/base/logger.ts";
 import { loadRenewal, loadTls } from "../../lib/net/certificates.ts";
 import { watchRenewals } from "../../lib/net/renewal.ts";
 import type { ClientTls } from "../../lib/net/tls.ts";
-import { readPem } from "../../lib/net/tls-files.ts";
+import { decodePem, readPem } from "../../lib/net/tls-files.ts";
 import { option } from "./config.ts";
 import { readPasswordFile } from "./password-file.ts";
 
@@ -126,7 +126,11 @@ function tlsOf(
   contentsOf: (path: string) => Uint8Array | undefined,
   check = loadTls,
 ): ClientTls {
-  const [ca, cert, key] = [etcdCa, etcdCert, etcdKey].map((path) => path && contentsOf(path));
+  const read = (flag: string, path: string | undefined): Buffer | undefined =>
+    path === undefined ? undefined : decodePem(`${flag} ${path}`, contentsOf(path));
+  const ca = read("--etcd-ca", etcdCa);
+  const cert = read("--etcd-cert", etcdCert);
+  const key = read("--etcd-key", etcdKey);
   check(
     { ca, cert, key },
     {

@@ -1,9 +1,9 @@
 /** Reads a password from a file, and reloads it while a server runs. */
 import { stat } from "node:fs/promises";
+import { decodeText } from "../../lib/base/encoding/text-file.ts";
 import { usageError } from "../../lib/base/exit-codes.ts";
 import type { Logger } from "../../lib/base/logger.ts";
 import { watchRenewals } from "../../lib/net/renewal.ts";
-import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { readInput } from "../io/input-files.ts";
 
 const PASSWORD_MAX = 4_096;
@@ -40,11 +40,11 @@ export async function readPasswordFile(flag: string, path: string): Promise<Pass
   return { password, watch };
 }
 
-/** Strips the trailing line ending and the byte order mark that editors and shells may add. */
+/** Strips the trailing line ending that editors and shells may add. */
 function parsePassword(source: string, contents: Uint8Array): string {
   const password = decodeText(source, contents).replace(/\r?\n$/, "");
-  if (password === "" || /[\r\n\0]/.test(password)) {
-    throw usageError(`${source} must contain the password as a single line of UTF-8`);
+  if (password === "" || /[\r\n]/.test(password)) {
+    throw usageError(`${source} must contain the password as a single line`);
   }
   return password;
 }

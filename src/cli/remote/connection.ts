@@ -5,7 +5,6 @@ import type { ClientOptions, OracleClient } from "../../client/index.ts";
 import { type ErrorCode, isAccessError, OracleError } from "../../lib/base/errors.ts";
 import { EXIT, type ExitCode, ExitError, usageError } from "../../lib/base/exit-codes.ts";
 import { loadTls } from "../../lib/net/certificates.ts";
-import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { exitCodeOfCall } from "../io/exit-codes.ts";
 import { option, readSwitches, TOKEN } from "../options/config.ts";
 import { formatDuration, parseAddress, parseDurationBetween } from "../options/values.ts";
@@ -85,6 +84,7 @@ export function addConnectionOptions(
 async function readToken({ tokenFile }: ConnectionFlags): Promise<string | undefined> {
   if (tokenFile !== undefined) {
     const { readInput } = await import("../io/input-files.ts");
+    const { decodeText } = await import("../../lib/base/encoding/text-file.ts");
     const contents = await readInput(tokenFile, 2 * TOKEN_LENGTH_MAX);
     return parseToken(`the content of --token-file ${tokenFile}`, decodeText(tokenFile, contents));
   }
@@ -226,9 +226,9 @@ async function readClientTls({
       "--client-tls-cert and --client-tls-key must be used together",
     );
   }
-  const { readPem } = await import("../../lib/net/tls-files.ts");
+  const { decodePem, readPem } = await import("../../lib/net/tls-files.ts");
   const read = async (flag: string, path: string | undefined) =>
-    path === undefined ? undefined : await readPem(flag, path);
+    path === undefined ? undefined : decodePem(`${flag} ${path}`, await readPem(flag, path));
   const [ca, key, cert] = await Promise.all([
     read("--client-tls-ca", clientTlsCa),
     read("--client-tls-key", clientTlsKey),

@@ -4,7 +4,6 @@ import { messageOf, OracleError } from "../../lib/base/errors.ts";
 import { usageError } from "../../lib/base/exit-codes.ts";
 import type { Logger } from "../../lib/base/logger.ts";
 import { watchRenewals } from "../../lib/net/renewal.ts";
-import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { type AccessRules, parseAccess } from "../../server/access/rules.ts";
 import type { OracleServer } from "../../server/server.ts";
 import { readInput } from "../io/input-files.ts";
@@ -59,7 +58,7 @@ function parseFile(path: string, contents: Uint8Array): AccessRules {
     throw usageError(`--access: ${path} is longer than ${FILE_BYTES_MAX} bytes`);
   }
   try {
-    return parseAccess(decodeText(`--access ${path}`, contents));
+    return parseAccess(contents);
   } catch (error) {
     throw error instanceof OracleError ? usageError(`--access ${path}: ${error.detail}`) : error;
   }

@@ -1,8 +1,9 @@
 /** Reads the file of `tables correct`. */
+
+import { decodeText } from "../../lib/base/encoding/text-file.ts";
 import { usageError } from "../../lib/base/exit-codes.ts";
 import { formatValue } from "../../machine/json/format.ts";
 import { JSON_BYTES_MAX, parseValue } from "../../machine/json/parse.ts";
-import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { inputName, readInput } from "../io/input-files.ts";
 
 /**

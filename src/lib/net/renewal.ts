@@ -1,5 +1,6 @@
 /** Reloads renewed certificates and passwords while a server runs, and warns before a certificate expires. */
 
+import { decodeText } from "../base/encoding/text-file.ts";
 import type { Logger } from "../base/logger.ts";
 import { DAY_MS } from "../platform/format.ts";
 import { findFirstToExpire } from "./expiry.ts";
@@ -87,13 +88,16 @@ export function watchRenewals(kind: RenewalKind, renewal: Renewal): () => void {
   };
 }
 
-/** Returns `undefined` unless a certificate in `contents` expires within `WARNING_DAYS`. */
+/**
+ * Returns `undefined` unless a certificate in `contents` expires within `WARNING_DAYS`.
+ * @param contents a file that is in use, and is therefore valid text
+ */
 export function expiryWarning(
   path: string,
   contents: Uint8Array,
   nowMs: number,
 ): string | undefined {
-  const validTo = findFirstToExpire(contents)?.validTo;
+  const validTo = findFirstToExpire(decodeText(path, contents))?.validTo;
   if (validTo === undefined) return undefined;
   const left = (Date.parse(validTo) - nowMs) / DAY_MS;
   if (left > WARNING_DAYS) return undefined;

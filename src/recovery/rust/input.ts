@@ -3,6 +3,7 @@
  * export receipt.
  */
 import { open, readFile, stat } from "node:fs/promises";
+import { decodeText } from "../../lib/base/encoding/text-file.ts";
 import { OracleError } from "../../lib/base/errors.ts";
 import { usageError } from "../../lib/base/exit-codes.ts";
 import { nodeDisk } from "../../lib/disk/node-disk.ts";
@@ -13,11 +14,11 @@ import {
 } from "../../oracle/drivers/rust/directory.ts";
 import { convertRustState } from "../../oracle/drivers/rust/state.ts";
 import type { OracleTables } from "../../oracle/rules/state.ts";
-import { decodeText } from "../lists/text-encoding.ts";
 import type { Reporter } from "../reporter.ts";
 import { decodeReceipt } from "./export-receipt.ts";
 
 const RECEIPT_BYTES_MAX = 256 * 1024 * 1024;
+const BRACE = 0x7b;
 
 /**
  * Returns `undefined` if the file is not from Rust tsoracle. Does not modify the input.
@@ -59,14 +60,12 @@ async function readDirectory(directory: string, reporter: Reporter): Promise<Ora
   }
 }
 
-/** Whether the file starts with a brace, in any encoding. Exports and backups never do. */
+/** Whether the first visible ASCII byte is a brace. Exports and backups start with a letter. */
 async function isJson(path: string): Promise<boolean> {
   const file = await open(path, "r");
   try {
     const { bytesRead, buffer } = await file.read(new Uint8Array(64), 0, 64, 0);
-    return /^[\s\0\xef\xbb\xbf\xff\xfe]*\{/.test(
-      Buffer.from(buffer.subarray(0, bytesRead)).toString("latin1"),
-    );
+    return buffer.subarray(0, bytesRead).find((byte) => byte > 0x20 && byte < 0x7f) === BRACE;
   } finally {
     await file.close();
   }

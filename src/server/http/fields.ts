@@ -2,7 +2,7 @@
  * The types of JSON fields. Each one validates values and describes itself in JSON Schema. A schema
  * names one type even if the field accepts two, because client generators mishandle unions.
  */
-import { decodeUtf8Strict } from "../../lib/base/encoding/bytes.ts";
+import { decodeText } from "../../lib/base/encoding/text-file.ts";
 import { U64_MAX } from "../../lib/base/encoding/u64.ts";
 import { parseTime } from "../../lib/base/time.ts";
 import { DEFAULT_LIMITS, LIMIT_RANGES } from "../../oracle/rules/limits.ts";
@@ -121,18 +121,18 @@ export function readBody<F extends Fields>(bytes: Uint8Array, fields: F): Values
   const body = parseJson(bytes);
   // PHP encodes empty options as an empty array.
   if (typeof body !== "object" || body === null || (Array.isArray(body) && body.length > 0)) {
-    throw invalid(`the body must be empty or a JSON object in UTF-8, as in curl -d '{"count":1}'`);
+    throw invalid(`the body must be empty or a JSON object, as in curl -d '{"count":1}'`);
   }
   checkFields(body, fields);
   return body;
 }
 
 function parseJson(bytes: Uint8Array): unknown {
-  const json = decodeUtf8Strict(bytes)?.replace(/^\ufeff/, "");
+  const json = decodeText("the body", bytes, { createError: invalid });
   if (json === "") return {};
   try {
     // Generated Go clients send an omitted body as `null`.
-    return JSON.parse(json ?? "") ?? {};
+    return JSON.parse(json) ?? {};
   } catch {
     return undefined;
   }

@@ -2,7 +2,6 @@
  * Reads JSON from an untrusted source. `JSON.parse` is not enough: it has no limit on depth, keeps
  * only the last of two equal names, and its errors quote the text, which may contain a secret.
  */
-import { removeByteOrderMark } from "./bytes.ts";
 
 export interface JsonRules {
   /** How many arrays and objects may enclose a value. */
@@ -21,11 +20,10 @@ const SPACE = /[ \t\r\n]*/y;
 const SCALAR = /"[^"\\\n]*(?:\\.[^"\\\n]*)*"|true|false|null|-?\d[\d.eE+-]*/sy;
 
 /**
- * Ignores a byte order mark. Objects in the result have no prototype.
+ * Objects in the result have no prototype.
  * @throws what `rules.createError` returns
  */
-export function readStrictJson(given: string, rules: JsonRules): unknown {
-  const text = removeByteOrderMark(given);
+export function readStrictJson(text: string, rules: JsonRules): unknown {
   let at = 0;
 
   function fail(problem: string, place = at): never {

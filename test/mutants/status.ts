@@ -49,4 +49,15 @@ export const STATUS_MUTANTS: readonly Mutant[] = [
     ],
     tests,
   },
+  {
+    name: "status: a server that sends no findings counts as healthy",
+    edits: [
+      {
+        file: "src/cli/remote/check-release.ts",
+        find: "if (findings !== undefined) return findings;",
+        replace: "return findings ?? { items: [] };",
+      },
+    ],
+    tests: ["test/unit/cli/status-health.test.ts"],
+  },
 ];

@@ -56,7 +56,10 @@ function nodeDocument(
   const { endpoint } = response;
   if (response.type === "unreachable") return { endpoint, node, problem: response.problem };
   const { role, log, store, certificates, ...status } = response.status;
-  const findings = [...readFindings(response.status), ...findClockProblems(response, responses)];
+  const findings = [
+    ...readFindings(endpoint, response.status),
+    ...findClockProblems(response, responses),
+  ];
   return {
     endpoint,
     node,

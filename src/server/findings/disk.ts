@@ -7,7 +7,7 @@ import { type Finding, OUT_OF_SYNC, urgent, warning } from "./finding.ts";
 import { HANGING_WRITE_MS } from "./readiness.ts";
 
 /** A write that takes longer than this many ms is a finding. */
-export const LONG_WRITE_MS = 2_000;
+const LONG_WRITE_MS = 2_000;
 /** Writes that keep taking longer than this many ms are a finding. */
 export const SLOW_FLUSH_MS = 250;
 /** The free space below which a server without a log warns. A log has its own option. */

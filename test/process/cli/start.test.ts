@@ -23,12 +23,12 @@ afterAll(() => processes.end());
 
 /** The server's side, TLS, and every package that only they need. */
 const HEAVY = [
-  /^src\/(server\/(?!rpc\/.*diagnosis|findings|shared\/log-status)|paxos|backends\/stores|app|oracle\/drivers)/,
+  /^src\/(server\/(?!rpc\/.*diagnosis|findings)|paxos|backends\/stores|app|oracle\/drivers)/,
   /^node_modules\/(?!commander\/|fastest-levenshtein\/|@bufbuild\/protobuf\/)/,
   /^node:(tls|crypto|http2?)$/,
 ];
-/** The pure rules that `status` applies to the nodes of older releases. */
-const FINDINGS = /^src\/server\/(findings|shared)/;
+/** The pure rules with which `status` combines the findings of the nodes. */
+const FINDINGS = /^src\/server\/findings/;
 const CLIENT = /^src\/client\/oracle-client/;
 const PROTOCOL = /^src\/lib\/(gen|http2)\/|@bufbuild/;
 const OTHER_COMMANDS = /^src\/cli\/(serve|cluster|data|admin|bench|verify)/;

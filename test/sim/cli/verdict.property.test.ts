@@ -4,14 +4,12 @@ import { expect, test } from "vitest";
 import type { NodeResponse } from "../../../src/cli/remote/leader-calls.ts";
 import { readCluster } from "../../../src/cli/status/health.ts";
 import { reportLines } from "../../../src/cli/status/report.ts";
-import { findStalledNodes } from "../../../src/cli/status/stalled-nodes.ts";
 import type { NodeId } from "../../../src/lib/base/ids.ts";
 import { type Logger, silentLogger } from "../../../src/lib/base/logger.ts";
 import { StatusResponse } from "../../../src/lib/gen/tsoracle/node/v1/node.ts";
 import { isDegrading } from "../../../src/server/findings/finding.ts";
 import { nodeHealth } from "../../../src/server/rpc/readiness.ts";
 import { buildStatus } from "../../../src/server/rpc/status.ts";
-import { logMessage } from "../../../src/server/shared/log-status.ts";
 import { TestCluster } from "../../../src/testing/app/test-cluster.ts";
 import { endpointOf } from "../../../src/testing/failover/node.ts";
 import { property } from "../../support/property.ts";
@@ -189,18 +187,13 @@ test("disks that become slow when the leader dies are reported, also without a l
   expect(listCodes(cluster, first)).toContain("disk-too-slow");
 });
 
-test("a hung disk is reported by the leader alone, and with the CLI or nodes of 0.4.0", async () => {
+test("a hung disk is reported by the leader alone", async () => {
   await using cluster = await start(1, 3);
   const [leader = 0, follower = 0] = listLeaderFirst(cluster);
-  expect(await readOldNodes(cluster)).toMatchObject({ health: "ok", mayFail: 1 });
   FAULTS["hung disk"](cluster, follower);
   await cluster.pass(LASTED_MS);
   const summary = `degraded: node ${leader} leads, 2 of 3 in sync, no node may fail`;
   expect(readStatus(cluster, [leader]).summary).toBe(summary);
-  expect((await readOldNodes(cluster)).summary).toBe(summary);
-  expect(ask(cluster, follower)).toMatchObject({
-    status: { log: { problems: [expect.stringContaining("disk")] } },
-  });
 });
 
 test("learners are shown as learners, with the commands that promote them", async () => {
@@ -208,14 +201,12 @@ test("learners are shown as learners, with the commands that promote them", asyn
   const [leader, ...others] = listLeaderFirst(cluster);
   await changeRoles(cluster, "demote", others);
   await cluster.pass(1_000);
-  for (const report of [readStatus(cluster), await readOldNodes(cluster)]) {
-    const [summary, , advice, ...table] = reportLines(report);
-    expect(summary).toBe(
-      `degraded: node ${leader} leads, 3 of 3 in sync (1 voter, 2 learners), no node may fail`,
-    );
-    for (const id of others) expect(advice).toContain(`tsoracle admin promote ${id}`);
-    expect(table.filter((line) => line.includes(" learner "))).toHaveLength(2);
-  }
+  const [summary, , advice, ...table] = reportLines(readStatus(cluster));
+  expect(summary).toBe(
+    `degraded: node ${leader} leads, 3 of 3 in sync (1 voter, 2 learners), no node may fail`,
+  );
+  for (const id of others) expect(advice).toContain(`tsoracle admin promote ${id}`);
+  expect(table.filter((line) => line.includes(" learner "))).toHaveLength(2);
 });
 
 test.each([1, 2])("%i voters without learners are ok, but none may fail", async (nodes) => {
@@ -272,21 +263,7 @@ function listCodes(cluster: Cluster, id: number): readonly string[] {
   return readStatus(cluster, [id]).findings.map(({ code }) => code);
 }
 
-/** Reads the status from only those fields that release 0.4.0 sends. */
-async function readOldNodes(cluster: Cluster) {
-  const fetch = async (endpoint: string) => {
-    const id = cluster.ids.find((each) => endpointOf(each) === endpoint) ?? expect.fail();
-    const log = logMessage(cluster.node(id).status());
-    return ask(cluster, id, { findings: undefined, log });
-  };
-  const responses = await Promise.all(cluster.ids.map(endpointOf).map(fetch));
-  return readCluster(
-    responses,
-    await findStalledNodes(responses, { fetch, wait: (ms) => cluster.pass(ms) }),
-  );
-}
-
-function ask(cluster: Cluster, id: number, changes: Partial<StatusResponse> = {}): NodeResponse {
+function ask(cluster: Cluster, id: number): NodeResponse {
   const endpoint = endpointOf(id);
   if (!cluster.isRunning(id)) return { type: "unreachable", endpoint, problem: "refused" };
   const built = buildStatus(
@@ -297,6 +274,6 @@ function ask(cluster: Cluster, id: number, changes: Partial<StatusResponse> = {}
     },
     { admin: true },
   );
-  const status = StatusResponse.decode(StatusResponse.encode({ ...built, ...changes }).finish());
+  const status = StatusResponse.decode(StatusResponse.encode(built).finish());
   return { type: "responded", endpoint, status };
 }

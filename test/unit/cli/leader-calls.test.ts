@@ -1,6 +1,7 @@
 /** Which calls of the command are retried, and the exit codes of those that fail. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { LeaderCalls } from "../../../src/cli/remote/leader-calls.ts";
+import { initSequences } from "../../../src/cli/remote/sequences.ts";
 import type { Reply, Transport } from "../../../src/client/connection/transport.ts";
 import { resolveClientOptions } from "../../../src/client/options.ts";
 import { RetriedCalls } from "../../../src/client/routing/calls.ts";
@@ -115,6 +116,23 @@ test("a method that a follower of an earlier release lacks is called on the lead
     ANSWER,
   ]);
   expect(await settle(calls.call("copyState", { copy: 1n, part: 0 }))).toEqual(ANSWER);
+  expect(asked).toEqual(["a:1", "a:1", "b:1", "b:1"]);
+});
+
+test("no sequence is set on a leader that is too old, although its follower is not", async () => {
+  const answer = (value: object): Reply<object> => ({ type: "answer", value });
+  const { calls, asked } = nodesWith([
+    answer({ version: "1.0.0", sequences: 1, findings: { items: [] } }),
+    NOT_LEADER,
+    status(Status.NOT_FOUND),
+    answer({ version: "0.4.0", sequences: 1 }),
+    answer({ sequence: { key: "k", first: 7n, next: 7n } }),
+  ]);
+  const lines = [{ line: 1, key: "k", next: 7n, isInUse: true }];
+  expect(await settle(initSequences(calls, "FILE", lines))).toMatchObject({
+    exitCode: 3,
+    message: expect.stringMatching(/0\.4\.0.*0\.5\.0.*upgrade/),
+  });
   expect(asked).toEqual(["a:1", "a:1", "b:1", "b:1"]);
 });
 

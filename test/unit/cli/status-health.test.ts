@@ -13,10 +13,11 @@ import {
   SnapshotWork_Type,
   type StatusResponse,
   StatusResponse_Role,
+  StoreWarning_Severity,
 } from "../../../src/lib/gen/tsoracle/node/v1/node.ts";
 import { epochOf } from "../../../src/paxos/core/model/ballot.ts";
-import { CATCHING_UP, describeBehind } from "../../../src/server/shared/log-status.ts";
 import { property } from "../../support/property.ts";
+import { type Application, addFindings } from "../../support/status-findings.ts";
 
 const NODES = [1, 2, 3];
 const endpointOf = (node: number): string => `10.0.0.${node}:50551`;
@@ -28,19 +29,26 @@ interface NodeOptions extends Partial<Omit<StatusResponse, "log" | "store">> {
   /** The connection error for each peer that the node cannot reach. */
   readonly cut?: Readonly<Record<number, string>>;
   readonly log?: Partial<LogStatus>;
+  readonly application?: Application;
 }
 
 /** Builds the status response of one node in a cluster of three. */
-function node(
+function node(id: number, { application, ...options }: NodeOptions = {}): NodeResponse {
+  const status = addFindings(buildFacts(id, options), application);
+  return { type: "responded", endpoint: endpointOf(id), status };
+}
+
+/** Builds that response without its findings. */
+function buildFacts(
   id: number,
-  { leader, round = 1, cut = {}, log, ...overrides }: NodeOptions = {},
-): NodeResponse {
+  { leader, round = 1, cut = {}, log, ...overrides }: NodeOptions,
+): StatusResponse {
   const leads = leader === id;
   let role: StatusResponse["role"] = StatusResponse_Role.ROLE_FOLLOWER;
   if (leads) role = StatusResponse_Role.ROLE_LEADER;
   else if (leader === undefined) role = StatusResponse_Role.ROLE_UNKNOWN;
-  const status: StatusResponse = {
-    version: "0.1.0",
+  return {
+    version: "1.0.0",
     role,
     serving: leads,
     epoch:
@@ -93,7 +101,6 @@ function node(
       ...log,
     },
   };
-  return { type: "responded", endpoint: endpointOf(id), status };
 }
 
 const silent = (id: number): NodeResponse => ({
@@ -104,13 +111,8 @@ const silent = (id: number): NodeResponse => ({
 
 /** Builds the response of a server that reports no log status. */
 function server(endpoint: string, overrides: Partial<StatusResponse>): NodeResponse {
-  const answer = node(1, { leader: 1 });
-  if (answer.type === "unreachable") throw new TypeError("it answers");
-  return {
-    type: "responded",
-    endpoint,
-    status: { ...answer.status, ...overrides, log: undefined },
-  };
+  const status = addFindings({ ...buildFacts(1, { leader: 1 }), ...overrides, log: undefined });
+  return { type: "responded", endpoint, status };
 }
 
 const FOLLOWS = { role: StatusResponse_Role.ROLE_FOLLOWER, serving: false } as const;
@@ -135,15 +137,15 @@ const readings: readonly (readonly [
   ],
   [
     "an application is not ready, although its log is up to date",
-    [node(1, { leader: 2, log: { problems: [CATCHING_UP] } }), node(2, { leader: 2 })],
+    [node(1, { leader: 2, application: { isReady: false } }), node(2, { leader: 2 })],
     "degraded: node 2 leads, 2 of 3 in sync, no node may fail",
-    [`node 1: ${CATCHING_UP}`],
+    ["node 1: the application on this node is still catching up"],
   ],
   [
     "the leader knows that a member is seconds behind",
-    [node(2, { leader: 2, log: { problems: [describeBehind(3)] } })],
+    [node(2, { leader: 2, application: { isReady: true, behind: [3] } })],
     "degraded: node 2 leads, 2 of 3 in sync, no node may fail",
-    [describeBehind(3)],
+    ["node 3 is several seconds behind in applying the log"],
   ],
   [
     "a follower alone was asked",
@@ -329,7 +331,7 @@ const readings: readonly (readonly [
     "ok: a:1 serves",
   ],
   [
-    "a member runs an older release",
+    "a member lacks a channel",
     [
       node(2, {
         leader: 2,
@@ -451,12 +453,39 @@ test("the reuse time in effect is reported for the leader alone", () => {
 
 test("a node that an upgrade has left behind is named, and the cluster stays healthy", () => {
   const report = readCluster(
-    NODES.map((id) => node(id, { leader: 2, version: id === 3 ? "0.1.0" : "0.2.0" })),
+    NODES.map((id) => node(id, { leader: 2, version: id === 3 ? "1.0.0" : "1.1.0" })),
   );
   expect(report.health).toBe("ok");
   expect(reportLines(report).at(-1)).toBe(
-    "mixed versions: 0.2.0 on node 1, node 2; 0.1.0 on node 3",
+    "mixed versions: 1.1.0 on node 1, node 2; 1.0.0 on node 3",
   );
+});
+
+test.each([[[1]], [[2]], [[1, 2, 3]]])(
+  "there is no verdict if nodes %j send no findings",
+  (old) => {
+    const responses = NODES.map((id): NodeResponse => {
+      if (!old.includes(id)) return node(id, { leader: 2 });
+      const status = buildFacts(id, { leader: 2, version: "0.4.0" });
+      return { type: "responded", endpoint: endpointOf(id), status };
+    });
+    expect(() => readCluster(responses)).toThrow(
+      expect.objectContaining({
+        exitCode: 1,
+        message: expect.stringMatching(/^10\.0\.0\.[12]:50551 .*0\.4\.0.*0\.5\.0.*its own release/),
+      }),
+    );
+  },
+);
+
+test("a finding with an unknown code and severity degrades the cluster", () => {
+  const severity = StoreWarning_Severity.UNRECOGNIZED;
+  const items = [{ code: "new", severity, problem: "it is new", advice: "", isOutOfSync: false }];
+  const status = buildFacts(2, { leader: 2, findings: { items } });
+  expect(readCluster([{ type: "responded", endpoint: endpointOf(2), status }])).toMatchObject({
+    health: "degraded",
+    findings: [{ code: "new", severity: "warning" }],
+  });
 });
 
 test("a node that loads its data is out of sync, but does not claim that the cluster is unformed", () => {
@@ -470,7 +499,7 @@ test("a node that loads its data is out of sync, but does not claim that the clu
 });
 
 property(
-  "clocks are noted if they clearly differ, and never because of a slow reply or an older node",
+  "clocks are noted if they clearly differ, and never because of a slow reply or a failing clock",
   fc.property(
     fc.array(
       fc.record({
@@ -478,19 +507,19 @@ property(
         askedAt: fc.nat(5_000),
         requestMs: fc.nat(5_000),
         replyMs: fc.nat(5_000),
-        isOlder: fc.boolean(),
+        isFailing: fc.boolean(),
       }),
       { minLength: 3, maxLength: 3 },
     ),
     (clocks) => {
-      const responses = clocks.map(({ offsetMs, askedAt, requestMs, replyMs, isOlder }, at) => {
+      const responses = clocks.map(({ offsetMs, askedAt, requestMs, replyMs, isFailing }, at) => {
         const readAt = askedAt + requestMs;
-        const wallClockMs = isOlder ? undefined : BigInt(1_797_531_320_000 + readAt + offsetMs);
+        const wallClockMs = isFailing ? undefined : BigInt(1_797_531_320_000 + readAt + offsetMs);
         const timing = { askedAt, answeredAt: readAt + replyMs };
         return { ...node(at + 1, { leader: 1, wallClockMs }), timing };
       });
       const { health, notes } = readCluster(responses);
-      const offsets = clocks.filter(({ isOlder }) => !isOlder).map(({ offsetMs }) => offsetMs);
+      const offsets = clocks.filter(({ isFailing }) => !isFailing).map(({ offsetMs }) => offsetMs);
       const spreadMs = Math.max(...offsets) - Math.min(...offsets);
       expect(health).toBe("ok");
       if (spreadMs <= 1_000) expect(notes).toEqual([]);

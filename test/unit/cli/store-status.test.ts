@@ -10,6 +10,7 @@ import {
   type StoreStatus,
   StoreWarning_Severity,
 } from "../../../src/lib/gen/tsoracle/node/v1/node.ts";
+import { addFindings } from "../../support/status-findings.ts";
 
 const ETCD: StoreStatus = { kind: "etcd", askedAtMs: 5n, members: [], warnings: [] };
 
@@ -30,7 +31,7 @@ function member(endpoint: string, more: Partial<StoreMember> = {}): StoreMember 
 
 function server(endpoint: string, more: Partial<StatusResponse> = {}): NodeResponse {
   const status: StatusResponse = {
-    version: "0.1.0",
+    version: "1.0.0",
     role: StatusResponse_Role.ROLE_FOLLOWER,
     serving: false,
     epoch: { hi: 0n, lo: 7n },
@@ -50,7 +51,7 @@ function server(endpoint: string, more: Partial<StatusResponse> = {}): NodeRespo
     store: ETCD,
     ...more,
   };
-  return { type: "responded", endpoint, status };
+  return { type: "responded", endpoint, status: addFindings(status) };
 }
 
 const SERVES: Partial<StatusResponse> = {

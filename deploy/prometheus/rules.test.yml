@@ -155,8 +155,8 @@ tests:
               job: tsoracle
             exp_annotations:
               summary: tsoracle runs on data that is older than one of its archives
-              description: It refuses commands and numbers, or can repeat numbers if a member runs 0.4.0.
-                `tsoracle status` names the archive, and how to restore it.
+              description: It refuses commands and numbers. `tsoracle status` names the archive, and how to
+                restore it.
   - name: learners that are not promoted raise one alert, and other findings do not
     interval: 1m
     input_series:
@@ -868,8 +868,7 @@ tests:
               summary: The archive of a:9551 is failing or far behind
               description: "`tsoracle status` shows the cause. Commands are not affected, but recent ones may be
                 impossible to restore or undo. Check the free space, the mount and the permissions
-                of the archive's directory. With the option `archive`, the node then repairs the
-                archive itself. A stopped `node.archive` must be called again."
+                of the archive's directory. The node then repairs the archive itself."
   - name: an archive that repairs itself within minutes
     interval: 1m
     input_series:

@@ -54,15 +54,14 @@ groups:
           description: The node is connected but is not catching up, so it cannot take over quickly. Check it
             for a slow disk, high CPU load or a slow network.
       - alert: TsoracleDataOutdated
-        expr: max by (cluster, namespace, job)
-          (tsoracle_finding{finding_code=~"data-outdated|archive-ahead"}) > 0
+        expr: max by (cluster, namespace, job) (tsoracle_finding{finding_code="data-outdated"}) > 0
         for: 1m
         labels:
           severity: critical
         annotations:
           summary: "{{ $labels.job }} runs on data that is older than one of its archives"
-          description: It refuses commands and numbers, or can repeat numbers if a member runs 0.4.0.
-            `tsoracle status` names the archive, and how to restore it.
+          description: It refuses commands and numbers. `tsoracle status` names the archive, and how to
+            restore it.
       - alert: TsoracleTooFewVoters
         expr: max by (cluster, namespace, job) (tsoracle_finding{finding_code="too-few-voters"}) > 0
         for: 15m
@@ -232,8 +231,7 @@ groups:
           summary: The archive of {{ $labels.instance }} is failing or far behind
           description: "`tsoracle status` shows the cause. Commands are not affected, but recent ones may be
             impossible to restore or undo. Check the free space, the mount and the permissions of
-            the archive's directory. With the option `archive`, the node then repairs the archive
-            itself. A stopped `node.archive` must be called again."
+            the archive's directory. The node then repairs the archive itself."
       - alert: TsoracleStateLarge
         expr: max by (cluster, namespace, job) (tsoracle_state_bytes / tsoracle_state_warning_bytes) >= 1
         for: 15m

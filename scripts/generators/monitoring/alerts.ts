@@ -101,11 +101,10 @@ export const ALERTS: readonly Alert[] = [
     name: "TsoracleDataOutdated",
     severity: "critical",
     for: "1m",
-    query: `max by (${CLUSTER}) (tsoracle_finding{finding_code=~"data-outdated|archive-ahead"}) > 0`,
+    query: `max by (${CLUSTER}) (tsoracle_finding{finding_code="data-outdated"}) > 0`,
     summary: "{{ $labels.job }} runs on data that is older than one of its archives",
     description:
-      "It refuses commands and numbers, or can repeat numbers if a member runs 0.4.0. " +
-      "`tsoracle status` names the archive, and how to restore it.",
+      "It refuses commands and numbers. `tsoracle status` names the archive, and how to restore it.",
   },
   {
     name: "TsoracleTooFewVoters",

@@ -45,7 +45,7 @@ test("with sessions off, claims stay off until an entry needs them", async () =>
   }
 });
 
-test("a state that an earlier leader has created stays readable by earlier releases", async () => {
+test("a take-over of an existing state does not enable claims", async () => {
   const claims = { maxSessions: 0 };
   const cluster = await FailoverCluster.start({ machines, server: { claims } });
   try {

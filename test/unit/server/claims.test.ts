@@ -39,19 +39,16 @@ test.each<readonly [string, ClaimRequest, string]>([
   ["a claim without blocks", claim("x", { blocks: [] }), "empty-group"],
   ["a claim without its date", claim("x"), "claim-undated"],
   ["a date in the future", claim("x", { sinceMs: START_MS + HOUR_MS }), "claim-from-future"],
-])(
-  "%s stores nothing, so an earlier release can still read the state",
-  async (_, request, reason) => {
-    const world = await startServing({ claims: { retentionMs: HOUR_MS } });
-    expect(await take(world, request)).toMatchObject([{ refusal: { reason } }]);
-    expect(world.driver.view().claims?.settings).toBeUndefined();
-    expect(await take(world, request, claim("x", { sinceMs: START_MS }))).toMatchObject([
-      { refusal: { reason } },
-      { type: "granted", starts: [0n] },
-    ]);
-    expect(world.driver.view().claims?.settings).toMatchObject({ retentionMs: HOUR_MS });
-  },
-);
+])("%s is refused, and takes no value", async (_, request, reason) => {
+  const world = await startServing({ claims: { retentionMs: HOUR_MS } });
+  expect(await take(world, request)).toMatchObject([{ refusal: { reason } }]);
+  expect(world.driver.view().claims?.count).toBe(0);
+  expect(await take(world, request, claim("x", { sinceMs: START_MS }))).toMatchObject([
+    { refusal: { reason } },
+    { type: "granted", starts: [0n] },
+  ]);
+  expect(world.driver.view().claims?.settings).toMatchObject({ retentionMs: HOUR_MS });
+});
 
 test("values are counted when they are taken, and not when a claim is retried", async () => {
   const world = await startServing();

@@ -174,7 +174,6 @@ describe("an address that is taken", () => {
     await taken(9551);
     const config = join(processes.directory(), "tsoracle.json");
     writeFileSync(config, JSON.stringify({ "metrics-listen": "127.0.0.1:9551" }));
-    // the only address that earlier releases accepted, so their scripts may name it
     const given = [[], ["--metrics-listen", "127.0.0.1:9551"], ["--config", config]];
     for (const more of given) {
       const args = ["--listen", "127.0.0.1:0", "--state-dir", processes.directory(), ...more];

@@ -76,14 +76,11 @@ export interface StatusResponse {
     | undefined;
   /** For each use, the certificate in this process that expires first. The earliest comes first. */
   certificates: CertificateExpiry[];
-  /** Absent in releases up to 0.4.0. */
+  /** Always present, even if it is empty. A response without it says nothing about health. */
   findings?:
     | Findings
     | undefined;
-  /**
-   * This node's wall clock, in ms since the Unix epoch. Absent in releases up to 0.5.0, and if a
-   * custom clock fails.
-   */
+  /** This node's wall clock, in ms since the Unix epoch. Absent if a custom clock fails. */
   wallClockMs?:
     | bigint
     | undefined;
@@ -244,7 +241,7 @@ export interface LogStatus {
   /** The problems that prevent the cluster from forming, or that affect snapshots or machines. */
   problems: string[];
   work: SnapshotWork[];
-  /** The entry formats that this node supports. Earlier releases leave it empty. */
+  /** The entry formats that this node supports. */
   formats: number[];
   /** The application's machines that were created with `defineMachine`. */
   machines: MachineStatus[];
@@ -379,7 +376,7 @@ export interface MachineConsumer {
 export interface MachineTable {
   name: string;
   rows: number;
-  /** The estimated memory. Earlier releases omit it. */
+  /** The estimated memory. Absent if the log does not measure it. */
   bytes?: number | undefined;
 }
 
@@ -447,7 +444,7 @@ export interface InitSeqRequest {
   first: bigint;
   /**
    * Whether another oracle has granted the value before `first`. The sequence then begins with that
-   * value as granted, so that no later InitSeq can lower it. Releases through 0.4.0 ignore this.
+   * value as granted, so that no later InitSeq can lower it.
    * It takes two writes, so repeat a failed call before any client uses the sequence.
    */
   isInUse?: boolean | undefined;
@@ -738,7 +735,7 @@ export interface RevertFailure {
   /** The code of an OracleError. Rows may have been written only with TSO_OUTCOME_UNKNOWN. */
   code: string;
   detail: string;
-  /** The code of a refusal, such as "conflicts" or "history". It is empty up to release 0.4.0. */
+  /** The code of a refusal, such as "conflicts" or "history". */
   refusal: string;
 }
 

@@ -39,11 +39,11 @@ const batches = [
   { ...batch, session: { ...batch.session, boot: 3 } },
   createBatch(7, INPUTS.slice(0, 2)), // Its first calls have already run.
 ];
+const offer = { type: "offer", machine: "ledger", deadlineMs: 10_000 } as const;
 const rpc = { nonce: 2 ** 52, id: 1, message: fromHex("0801") };
 const messages: readonly AppMessage[] = [
-  ...batches.map((batch) => ({ type: "calls", machine: "ledger", batch }) as const),
-  { type: "offer", machine: "ledger", batch, deadlineMs: 10_000, isResent: true },
-  { type: "consent", machine: "ledger", isGiven: true },
+  ...batches.map((each) => ({ ...offer, batch: each, isResent: false })),
+  { ...offer, batch, isResent: true },
   { type: "request", ...rpc, path: "/tsoracle.v1.TsoService/GetTs" },
   { type: "response", ...rpc, code: 0, details: "é" },
   { type: "report", compactedThrough: 5, machines: [{ name: "ledger", checks }] },
@@ -107,7 +107,7 @@ await main({
 });
 
 function checkMessage(message: AppMessage): void {
-  if (message.type === "calls" || message.type === "offer") checkBatch(message.batch);
+  if (message.type === "offer") checkBatch(message.batch);
   if (message.type !== "report") return;
   for (const theirs of message.machines) {
     const members = [checks, theirs.checks, checks].map((checks, id) => ({
@@ -119,7 +119,7 @@ function checkMessage(message: AppMessage): void {
   }
 }
 
-/** A leader proposes every batch that it can decode, so a rejection would stop all nodes. */
+/** A leader runs every batch that it can decode, and a stored log of inputs can have any. */
 function checkBatch(batch: Batch): void {
   if (batch.calls.length > 0) ok(checkEntry(entryCodec.encode(toEntry(batch))));
   ok(toParts(initial.run(batch)).every(checkEntry));

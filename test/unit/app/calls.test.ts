@@ -1,6 +1,12 @@
 /** Calls, reads and bad input on whole nodes, in virtual time. */
 import { afterEach, expect, test } from "vitest";
-import { defineMachine, type Machines, type Table, table } from "../../../src/app/index.ts";
+import {
+  command,
+  defineMachine,
+  type Machines,
+  type Table,
+  table,
+} from "../../../src/app/index.ts";
 import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
 import { VALUE_BYTES_MAX } from "../../../src/machine/encoding/values.ts";
 import { TestCluster, type TestClusterOptions } from "../../../src/testing/index.ts";
@@ -30,7 +36,7 @@ const misc = defineMachine({
   state: { rows: table<string, unknown>() },
   commands: {
     put: ({ rows }, row: unknown) => rows.set("row", row),
-    double: (_, value: number) => 2 * value,
+    double: command(positive, (_, value) => 2 * value),
     blowUp({ rows }, length: number, tx) {
       rows.set("row", tx.nextNumber("n"));
       return "x".repeat(length);
@@ -44,7 +50,6 @@ const misc = defineMachine({
     },
     take: (_, key: string, tx) => tx.nextNumber(key, { first: 5n, count: 2 }),
   },
-  inputs: { double: positive },
 });
 
 test("bad input is rejected with its cause, has no effect, and stops no node", async () => {
@@ -83,7 +88,7 @@ test("bad input is rejected with its cause, has no effect, and stops no node", a
       message: expect.stringContaining(String(part)),
     });
   }
-  expect(await calls.double("21" as unknown as number)).toBe(42);
+  expect(await calls.double("21")).toBe(42);
   expect(await node.read((all) => all.misc.rows.size)).toBe(0);
   expect((await node.oracle.getSeq("n")).start).toBe(0n);
   expect(cluster.faults).toEqual([]);

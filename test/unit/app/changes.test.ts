@@ -106,13 +106,12 @@ test("loops fail on a removed member, also after its restart, but not on a new o
   const id = (node.log.node % 3) + 1;
   const removed = { code: "TSO_CLOSED", detail: expect.stringContaining("removed") };
   const old = cluster.node(id);
-  const loops = [old.changes("m", { after }).next(), old.archive("m", { directory: "/archive" })];
-  const outcomes = Promise.allSettled(loops);
+  const outcomes = Promise.allSettled([old.changes("m", { after }).next()]);
   await cluster.pass(500);
   await node.log.changeMembers({ type: "remove", id: old.log.node });
-  expect(await outcomes).toMatchObject([{ reason: removed }, { reason: removed }]);
+  expect(await outcomes).toMatchObject([{ reason: removed }]);
   const restarted = await cluster.deploy(id, { m });
-  await expect(restarted.archive("m", { directory: "/archive" })).rejects.toMatchObject(removed);
+  await expect(restarted.changes("m", { after }).next()).rejects.toMatchObject(removed);
 
   const pending = cluster
     .node(await cluster.join())

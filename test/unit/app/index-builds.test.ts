@@ -6,14 +6,14 @@ import { TestCluster } from "../../../src/testing/index.ts";
 
 type User = { email?: unknown; team?: number };
 
-const state = { users: table<number, User>({ indexes: {} }) };
+const state = { users: table<number, User>().indexed<IndexDeclarations<User>>({}) };
 const commands = {
   put({ users }: State<typeof state>, rows: [number, User][]) {
     for (const [key, row] of rows) users.set(key, row);
   },
 };
 const declare = (indexes: IndexDeclarations) => {
-  const indexed: typeof state = { users: table<number, User>({ indexes: indexes as never }) };
+  const indexed: typeof state = { users: state.users.indexed(indexes as never) };
   return { state: indexed, commands };
 };
 const release = (indexes: IndexDeclarations = {}) => ({ m: defineMachine(declare(indexes)) });

@@ -1,11 +1,14 @@
 /** Objects that come from a second copy of the package. */
 import { expect, test, vi } from "vitest";
+import { z } from "zod";
+import { encodeInput } from "../../../src/app/calls/inputs.ts";
 import { OracleError, WrongRelease } from "../../../src/lib/base/errors.ts";
-import { hasSameRows, validatedCommands } from "../../../src/machine/definition.ts";
+import { Definition, hasSameRows } from "../../../src/machine/definition.ts";
 
 vi.resetModules();
 const copy = await import("../../../src/lib/base/errors.ts");
-const { defineMachine, table } = await import("../../../src/machine/definition.ts");
+const { table } = await import("../../../src/machine/definition.ts");
+const { command } = await import("../../../src/app/calls/command.ts");
 
 test("a table of another copy keeps its rows when it gains an index", () => {
   const rows = table<string, { name: string }>();
@@ -13,11 +16,12 @@ test("a table of another copy keeps its rows when it gains an index", () => {
   expect(hasSameRows(rows, table())).toBe(false);
 });
 
-test("a command that another copy has validated is known to need a schema", () => {
-  const run = () => 1;
-  const schema = { version: 1, vendor: "test", validate: (value: unknown) => ({ value }) } as const;
-  defineMachine({ state: {}, commands: { run }, inputs: { run: { "~standard": schema } } });
-  expect(validatedCommands.has(run)).toBe(true);
+test("a command of another copy keeps its schema", () => {
+  const definition = new Definition({
+    state: {},
+    commands: { run: command(z.any().refine(Boolean), () => 1) },
+  });
+  expect(() => encodeInput(definition, "run", 0)).toThrow("the input of run is invalid");
 });
 
 test("an error of another copy is an OracleError", () => {

@@ -126,42 +126,39 @@ describe("a higher limit that was given", () => {
     expect(world.commandsOf("raise-limits")).toHaveLength(1);
   });
 
-  test.each(["membersWithoutFormat", "notReading"])(
-    "waits until every member can execute the command, and names those that %s lists",
-    async (name) => {
-      const driver = await recorded({ maxKeys: 1 });
-      const missing = [3 as NodeId, 2 as NodeId];
-      const world = await startServing({
-        on: Object.assign(driver, { [name]: () => missing }),
-        limits: { maxKeys: 2 },
-      });
-      const waiting =
-        "--max-seq-keys (limits.maxKeys) 2 waits, and 1 is in force: " +
-        "node 3 cannot be reached, or runs a release that cannot raise limits";
-      expect(world.serving.waitingLimits).toBe(
-        "--max-seq-keys (limits.maxKeys) 2 waits, and 1 is in force: " +
-          "nodes 3, 2 cannot be reached, or run a release that cannot raise limits",
-      );
-      missing.pop();
-      expect(world.serving.waitingLimits).toBe(waiting);
-      expect(warnings(world), "it may not have been heard yet").toEqual([]);
-      await world.pass(10_000);
-      expect(warnings(world)).toEqual([waiting]);
-      expect(world.commandsOf("raise-limits")).toEqual([]);
-      expect(await statusOfNew(world, "a")).toBe(Status.OK);
-      expect(await statusOfNew(world, "b")).toBe(Status.RESOURCE_EXHAUSTED);
+  test("waits until every member can execute the command, and names those that cannot", async () => {
+    const driver = await recorded({ maxKeys: 1 });
+    const missing = [3 as NodeId, 2 as NodeId];
+    const world = await startServing({
+      on: Object.assign(driver, { membersWithoutFormat: () => missing }),
+      limits: { maxKeys: 2 },
+    });
+    const waiting =
+      "--max-seq-keys (limits.maxKeys) 2 waits, and 1 is in force: " +
+      "node 3 cannot be reached, or runs a release that cannot raise limits";
+    expect(world.serving.waitingLimits).toBe(
+      "--max-seq-keys (limits.maxKeys) 2 waits, and 1 is in force: " +
+        "nodes 3, 2 cannot be reached, or run a release that cannot raise limits",
+    );
+    missing.pop();
+    expect(world.serving.waitingLimits).toBe(waiting);
+    expect(warnings(world), "it may not have been heard yet").toEqual([]);
+    await world.pass(10_000);
+    expect(warnings(world)).toEqual([waiting]);
+    expect(world.commandsOf("raise-limits")).toEqual([]);
+    expect(await statusOfNew(world, "a")).toBe(Status.OK);
+    expect(await statusOfNew(world, "b")).toBe(Status.RESOURCE_EXHAUSTED);
 
-      missing.pop();
-      await world.pass(1_000);
-      expect(await statusOfNew(world, "b")).toBe(Status.OK);
-      expect(world.serving.waitingLimits).toBeUndefined();
-    },
-  );
+    missing.pop();
+    await world.pass(1_000);
+    expect(await statusOfNew(world, "b")).toBe(Status.OK);
+    expect(world.serving.waitingLimits).toBeUndefined();
+  });
 
   test("is never asked of a driver that takes the commands of the first release only", async () => {
     const driver = await recorded({ maxKeys: 1 });
     const world = await startServing({
-      on: Object.assign(driver, { membersWithoutFormat: undefined, notReading: undefined }),
+      on: Object.assign(driver, { membersWithoutFormat: undefined }),
       limits: { maxKeys: 2 },
     });
     await world.pass(10_000);

@@ -225,7 +225,7 @@ const VIOLATIONS: Readonly<Record<string, Violation>> = {
   "membersWithoutChannel() names no node": {
     test: "names this node among those that lack a channel",
     says: /membersWithoutChannel\(\) must list this node/,
-    logOf: (log) => but(log, { membersWithoutChannel: () => [], lacking: () => [] }),
+    logOf: (log) => but(log, { membersWithoutChannel: () => [] }),
   },
   "a closed log says that it does not lead": {
     test: "settles open proposals when it is closed, and applies none after",

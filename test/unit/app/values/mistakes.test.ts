@@ -2,7 +2,15 @@
 import { expect, test } from "vitest";
 import { z } from "zod";
 import { command, defineMachine, table } from "../../../../src/app/index.ts";
+import { DefinedMachine } from "../../../../src/app/replica/defined-machine.ts";
+import { epoch } from "../../../../src/lib/base/epoch.ts";
+import { slot } from "../../../../src/lib/base/ids.ts";
+import { Definition } from "../../../../src/machine/definition.ts";
+import { encodeValue } from "../../../../src/machine/encoding/values.ts";
+import { entryCodec, type MachineEntry } from "../../../../src/machine/entries.ts";
 import { TestCluster } from "../../../../src/testing/index.ts";
+import { AppReplica, createBatch, toEntry } from "../../../support/app-replica.ts";
+import { toTableReader } from "../../../support/disk/archives.ts";
 import { captureWarnings } from "../../../support/warnings.ts";
 
 function attempt(run: () => unknown): unknown {
@@ -68,30 +76,46 @@ test("a command cannot change tx.now, and its wrong arguments are explained", as
   await expect(rows[Symbol.asyncIterator]().next()).rejects.toThrow("a bound of table years");
 });
 
-test("a log of inputs keeps the results of those mistakes, also in a migration", async () => {
-  await using cluster = await TestCluster.start({ machines: { m }, replication: "inputs" });
-  expect(await cluster.node(1).machines.m.blunder(undefined)).toEqual({
+test("a stored log of inputs keeps the results of those mistakes, also in a migration", () => {
+  const previous = defineMachine({
+    state: { ...state, results: table<string, unknown>() },
+    commands: {
+      blunder: (tables, _, tx) =>
+        tables.results.set("a", m.commands.blunder(tables, undefined, tx)),
+    },
+  });
+  const next = defineMachine({
+    state: previous.state,
+    version: 2,
+    previous,
+    commands: {},
+    migrate({ years }, old) {
+      for (const year of old.years.keys({ before: "2025" as never })) years.set(year + 1, true);
+    },
+  });
+  if (!(next instanceof Definition)) expect.unreachable();
+  const calls = [{ serial: 1, command: "blunder", input: encodeValue("the input", undefined) }];
+  const entries: readonly MachineEntry[] = [
+    { type: "activate", from: 0, to: { version: 1, commands: ["blunder"] } },
+    toEntry({ ...createBatch(1, []), calls }),
+    { type: "activate", from: 1, to: { version: 2, commands: [] } },
+  ];
+  const machine = new DefinedMachine("m", next, new AppReplica().oracle);
+  for (const [index, entry] of entries.entries()) {
+    machine.apply(entryCodec.encode(entry), {
+      slot: slot(index + 1),
+      epoch: epoch(1n),
+      earlier: [],
+    });
+  }
+  const readTable = toTableReader(() => machine.state);
+  expect(readTable("m", "results").get("a")).toEqual({
     moved: 1,
     text: [2026],
     missing: "TypeError: Cannot convert undefined or null to object",
     count: expect.stringContaining("invalid-count (count 65537, max 65536)"),
   });
-  const next = defineMachine({
-    state,
-    version: 2,
-    previous: m,
-    commands: { count: ({ years }) => years.size },
-    migrate({ years }, old) {
-      for (const year of old.years.keys({ before: "2025" as never })) years.set(year + 1, true);
-    },
-  });
-  await cluster.deploy(1, { m: next });
-  await cluster.deploy(2, { m: next });
-  const node = await cluster.deploy(3, { m: next });
-  await node.waitFor(() =>
-    node.status().machines.every((each) => each.inactiveCommands.length === 0),
-  );
-  expect(await node.machines.m.count(undefined)).toBe(2);
+  expect([...readTable("m", "years").keys()]).toEqual([2026, 2027]);
 });
 
 test("a prefix that selects everything or nothing is warned about once", async () => {

@@ -10,39 +10,36 @@ import type { NodeId, Slot } from "../../../../src/lib/base/ids.ts";
 import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import type { ReplicatedLog } from "../../../../src/log.ts";
 
-test.each(["membersWithoutChannel", "lacking"])(
-  "a member that %s begins to list never receives entries that waited",
-  async (name) => {
-    const asked = withResolvers<void>();
-    const decided = withResolvers<void>();
-    const lacking: NodeId[] = [];
-    let appended = 0;
-    /** A host's own log, which decides when the test says so. */
-    const log: ReplicatedLog = {
-      propose: async () => {
-        appended += 1;
-        asked.resolve();
-        await decided.promise;
-        const result = entryOutcomeCodec.encode({ type: "applied", results: [new Uint8Array()] });
-        return { type: "applied", slot: appended as Slot, epoch: epoch(1n), result };
-      },
-      barrier: () => Promise.resolve(),
-      confirm: () => Promise.resolve(true),
-      leadership: async function* () {},
-      [name]: () => lacking,
-    };
-    const audit = channel(log, "audit", { windowEntries: 1 });
-    const first = audit.propose(new Uint8Array(1));
-    const second = audit.propose(new Uint8Array(1));
-    await asked.promise;
-    lacking.push(3 as NodeId);
-    decided.resolve();
-    expect(await first).toMatchObject({ type: "applied" });
-    expect(await second).toMatchObject({ type: "not-applied", reason: "channel-unknown" });
-    expect(appended).toBe(1);
-    lacking.pop();
-    expect(await audit.propose(new Uint8Array(1)), "its place is free again").toMatchObject({
-      type: "applied",
-    });
-  },
-);
+test("a member that begins to lack the channel never receives entries that waited", async () => {
+  const asked = withResolvers<void>();
+  const decided = withResolvers<void>();
+  const lacking: NodeId[] = [];
+  let appended = 0;
+  /** A host's own log, which decides when the test says so. */
+  const log: ReplicatedLog = {
+    propose: async () => {
+      appended += 1;
+      asked.resolve();
+      await decided.promise;
+      const result = entryOutcomeCodec.encode({ type: "applied", results: [new Uint8Array()] });
+      return { type: "applied", slot: appended as Slot, epoch: epoch(1n), result };
+    },
+    barrier: () => Promise.resolve(),
+    confirm: () => Promise.resolve(true),
+    leadership: async function* () {},
+    membersWithoutChannel: () => lacking,
+  };
+  const audit = channel(log, "audit", { windowEntries: 1 });
+  const first = audit.propose(new Uint8Array(1));
+  const second = audit.propose(new Uint8Array(1));
+  await asked.promise;
+  lacking.push(3 as NodeId);
+  decided.resolve();
+  expect(await first).toMatchObject({ type: "applied" });
+  expect(await second).toMatchObject({ type: "not-applied", reason: "channel-unknown" });
+  expect(appended).toBe(1);
+  lacking.pop();
+  expect(await audit.propose(new Uint8Array(1)), "its place is free again").toMatchObject({
+    type: "applied",
+  });
+});

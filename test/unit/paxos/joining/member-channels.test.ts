@@ -88,7 +88,6 @@ describe("a channel that one member does not have", () => {
     for (const id of [1, 2]) {
       expect(world.running(id).node.membersWithoutChannel("audit")).toEqual([3]);
     }
-    expect(world.running(1).node.lacking("audit"), "its deprecated name").toEqual([3]);
     expect(await propose("audit", "early")).toMatchObject({
       type: "not-applied",
       reason: "channel-unknown",

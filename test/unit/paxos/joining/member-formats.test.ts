@@ -40,7 +40,6 @@ test("an old member is listed until a new release on its disk has reported its f
   await world.apply("one");
   await world.pass(5_000);
   expect(await membersWithoutFormat()).toEqual([3]);
-  expect((await world.leader()).node.notReading(2), "its deprecated name").toEqual([3]);
   expect(
     (await world.leader()).node.membersWithoutFormat(1),
     "every release reads format 1",

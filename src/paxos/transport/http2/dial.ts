@@ -16,9 +16,10 @@ import { nextTick } from "../../../lib/platform/timers.ts";
 import { FRAME_BYTES_MAX } from "../frames.ts";
 import type { PeerTransportSettings } from "../options.ts";
 import type { PeerStream, StreamEnd, StreamHandler } from "../wire.ts";
-import { ALLOWANCE, CONNECT_PATH, FrameRoom } from "./common.ts";
+import { FrameRoom } from "./frame-room.ts";
 import { securePeer } from "./handshake.ts";
 import { PeerSocket } from "./peer-socket.ts";
+import { ALLOWANCE, CONNECT_PATH } from "./stream-settings.ts";
 
 export interface DialSecurity {
   readonly context: SecureContext;

@@ -10,8 +10,9 @@ import { FRAME_BYTES_MAX } from "../frames.ts";
 import type { PeerTransportSettings } from "../options.ts";
 import type { Accept, PeerStream, StreamHandler } from "../wire.ts";
 import { type Authentication, hostOf } from "./acceptor.ts";
-import { ALLOWANCE, CONNECT_PATH, FrameRoom } from "./common.ts";
+import { FrameRoom } from "./frame-room.ts";
 import { PeerSocket } from "./peer-socket.ts";
+import { ALLOWANCE, CONNECT_PATH } from "./stream-settings.ts";
 
 export interface Http2ListenerOptions {
   readonly settings: PeerTransportSettings;

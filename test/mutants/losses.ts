@@ -10,7 +10,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/app/losses/guard.ts",
-        find: "!this.isEnforced || this.#listUnfinished().length === 0",
+        find: "this.#listUnfinished().length === 0",
         replace: "true",
       },
     ],
@@ -62,18 +62,6 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
         file: "src/app/archive/planning/evidence.ts",
         find: " || through.position < findOldest(rows).position",
         replace: "",
-      },
-    ],
-    tests,
-  },
-  {
-    name: "a loss stops a cluster during its upgrade",
-    breaks: ["outdated"],
-    edits: [
-      {
-        file: "src/app/losses/guard.ts",
-        find: "listOlder(DELETES_AND_LOSSES_FORMAT)",
-        replace: "listOlder(1)",
       },
     ],
     tests,

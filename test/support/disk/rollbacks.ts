@@ -2,7 +2,6 @@
 import { expect } from "vitest";
 import { assignArchive } from "../../../src/app/archive/writing/assign.ts";
 import { defineMachine, table } from "../../../src/app/index.ts";
-import { DELETES_AND_LOSSES_FORMAT, FORMATS } from "../../../src/lib/base/member-formats.ts";
 import { DAY_MS } from "../../../src/lib/platform/format.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
@@ -38,14 +37,11 @@ export const STOPPED = /has stopped issuing/;
 export async function start({ seed = 0, nodes = 3, archivers = [1, 2, 3], keepMs = DAY_MS } = {}) {
   const volumes = new Map([1, 2, 3].map((id) => [id, new FaultyDisk()]));
   const volumeOf = (id: number) => volumes.get(id) ?? expect.fail(`no volume ${id}`);
-  const older = new Set<number>();
   const cluster = await TestCluster.start({
     machines: () => ({ a: books, b: books, raw: { ...handWritten } }),
     expose: { a: ["issue"] },
     nodes,
     seed,
-    formats: (id) =>
-      FORMATS.filter((format) => !older.has(id) || format < DELETES_AND_LOSSES_FORMAT),
     archive(id, onEnd) {
       onEnd(() => void volumes.set(id, volumeOf(id).kill()));
       const options = { directory: ARCHIVE, keepDays: keepMs / DAY_MS };
@@ -62,7 +58,6 @@ export async function start({ seed = 0, nodes = 3, archivers = [1, 2, 3], keepMs
   return {
     cluster,
     volumeOf,
-    older,
     boot,
     issue,
     /** Copies all data directories. The result kills the nodes, and puts the copies back. */

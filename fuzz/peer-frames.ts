@@ -45,7 +45,7 @@ await main({
   corpus: [
     encodeRequest({ type: "hello", version, identity, toNode: 1, lane: "bulk" }),
     encodeRequest({ type: "messages", parts, unfinished: false, checksums: [1, 2, 3] }),
-    encodeRequest({ type: "messages", parts, unfinished: true }),
+    encodeRequest({ type: "messages", parts, unfinished: true, checksums: [1, 2] }),
     encodeRequest({ type: "forming", bytes: new Uint8Array([0x91, 1]) }),
     encodeRequest({ type: "question", bytes: new Uint8Array([0x92, 1, 0xc0]) }),
     encodeRequest({ type: "bye" }),

@@ -4,6 +4,8 @@ import type { Mutant } from "./mutant.ts";
 const CORE = "src/paxos/core/";
 const PREDECESSORS = "src/paxos/node/predecessors.ts";
 const GRPC = "src/paxos/transport/grpc.ts";
+const ADMISSION = "src/paxos/transport/peer-admission.ts";
+const OLD_PEERS = "test/unit/paxos/old-peers.test.ts";
 const RESTORED_MEMBER = "test/sim/app/restored-member.test.ts";
 const RESTORED_SUCCESSOR = "test/process/recovery/restored-successor.test.ts";
 
@@ -95,6 +97,33 @@ export const MEMBER_MUTANTS: readonly Mutant[] = [
   const image = isLate ? { ...replica.image(), decidedThrough, configuration } : replica.image();`,
       },
     ],
+  },
+  {
+    name: "a peer that is too old is admitted (I8)",
+    edits: [
+      { file: ADMISSION, find: "!identity.formats.includes(PEER_FORMAT_MIN)", replace: "false" },
+    ],
+    tests: [OLD_PEERS],
+  },
+  {
+    name: "a node that is too old joins (I8)",
+    edits: [
+      { file: "src/paxos/joining/admission.ts", find: "formats.length > 0", replace: "false" },
+    ],
+    tests: [OLD_PEERS],
+  },
+  {
+    name: "a recovered cluster only refuses an old node that is too old (I8, M10)",
+    breaks: ["retired-files"],
+    edits: [
+      {
+        file: ADMISSION,
+        find: "const self = revealPredecessor(this.#self, identity);",
+        replace:
+          "if (!identity.formats.includes(PEER_FORMAT_MIN)) return undefined; const self = revealPredecessor(this.#self, identity);",
+      },
+    ],
+    tests: ["test/unit/paxos/joining/superseded.test.ts"],
   },
   {
     name: "a restored node starts alongside its running predecessor (M10)",

@@ -196,17 +196,6 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     tests: PAUSES,
   },
   {
-    name: "E7: a pause is sent to an older release",
-    edits: [
-      {
-        file: `${PAXOS}node/lifecycle.ts`,
-        find: "this.#readableBy(to, message)",
-        replace: "message",
-      },
-    ],
-    tests: PAUSES,
-  },
-  {
     name: "a hold is leaked after an exception",
     edits: [
       {

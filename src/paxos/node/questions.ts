@@ -49,6 +49,11 @@ export class Questions {
         member,
         invite: this.#node.invite,
         refusalOf: (operation) => this.#access.refusalOf(operation, sender, trusted),
+        onIncompatible: (address, reason) =>
+          this.#options.logger.warn(
+            { event: "peer-notice", address },
+            `refused a node that wants to join: ${reason}`,
+          ),
       },
       question,
       sender.certificateFault,

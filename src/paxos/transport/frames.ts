@@ -56,8 +56,8 @@ export interface MessagesFrame {
   readonly parts: readonly Uint8Array[];
   /** Whether the last part continues in the next frame. */
   readonly unfinished: boolean;
-  /** The checksum of each message that ends in this frame, in order. Older releases omit them. */
-  readonly checksums?: readonly number[] | undefined;
+  /** The checksum of each message that ends in this frame, in order. */
+  readonly checksums: readonly number[];
 }
 
 export type RequestFrame =
@@ -120,7 +120,7 @@ export function encodeRequest(frame: RequestFrame): Buffer {
 export function encodeMessages(
   parts: readonly Pieces[],
   unfinished: boolean,
-  checksums: readonly number[] = [],
+  checksums: readonly number[],
 ): Pieces {
   const lengths = parts.map(lengthOf);
   const sums = checksums.length * CHECKSUM_BYTES;
@@ -218,7 +218,7 @@ function readMessages(bytes: Uint8Array): MessagesFrame | undefined {
     parts.push(bytes.subarray(length.at, end));
     at = end;
   }
-  return { type: "messages", parts, unfinished };
+  return messagesFrom({ parts, unfinished, checksums: [] });
 }
 
 /** Reads all checksums from offset `from` to the end. */
@@ -231,17 +231,12 @@ function readChecksums(bytes: Uint8Array, from: number): readonly number[] | und
   );
 }
 
-/** @returns undefined if checksums are present but their number does not match the messages. */
+/** @returns undefined unless every message that ends in the frame has a checksum. */
 function messagesFrom({
   parts,
   unfinished,
   checksums,
-}: {
-  readonly parts: readonly Uint8Array[];
-  readonly unfinished: boolean;
-  readonly checksums: readonly number[];
-}): MessagesFrame | undefined {
-  if (checksums.length === 0) return { type: "messages", parts, unfinished };
+}: Omit<MessagesFrame, "type">): MessagesFrame | undefined {
   if (checksums.length !== parts.length - (unfinished ? 1 : 0)) return undefined;
   return { type: "messages", parts, unfinished, checksums };
 }
@@ -271,7 +266,7 @@ function toWireRequest(frame: RequestFrame): ConnectRequest {
       return { hello: { version, claim: encodeIdentity(identity), toNode, lane: LANES[lane] } };
     }
     case "messages": {
-      const { parts, unfinished, checksums = [] } = frame;
+      const { parts, unfinished, checksums } = frame;
       return { messages: { parts: parts.map(bufferOf), unfinished, checksums: [...checksums] } };
     }
     case "forming":
@@ -326,7 +321,7 @@ function encodeIdentity({
   nonce,
   clusterId = "",
   channels,
-  formats = [],
+  formats,
   address = "",
   endpoint = "",
   predecessors = [],
@@ -377,7 +372,7 @@ function decodeIdentity(raw: Claim | undefined): PeerIdentity | undefined {
     nonce,
     clusterId: clusterId === "" ? undefined : clusterId,
     channels,
-    ...(formats.length === 0 ? {} : { formats }),
+    formats,
     ...(address === "" ? {} : { address }),
     ...(endpoint === "" ? {} : { endpoint }),
     ...(predecessors.length === 0 ? {} : { predecessors }),

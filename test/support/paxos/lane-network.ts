@@ -23,9 +23,9 @@ export interface LaneFrame extends LaneConnection {
 
 /**
  * The time that a frame occupies its connection, in ms. `stalls`: neither it nor anything after it
- * arrives. `unsent`: the sender behaves as if it had never written it.
+ * arrives.
  */
-export type Fate = number | "stalls" | "unsent";
+export type Fate = number | "stalls";
 
 /** One end of a connection. */
 interface Side {
@@ -115,7 +115,6 @@ export class LaneNetwork {
       write: (frame, done) => {
         const bytes = joined(frame).slice();
         const fate = this.fate({ ...connection, bytes, isResponse });
-        if (fate === "unsent") return this.#timers.soon(done);
         this.#send(own, bytes.length, () => {
           this.#timers.soon(done);
           put(fate === "stalls" ? Number.POSITIVE_INFINITY : 1 + fate, () =>

@@ -5,6 +5,7 @@ import type { AdminCluster } from "../../../src/cli/admin/cluster.ts";
 import { bestView } from "../../../src/cli/admin/cluster-view.ts";
 import { replaceMember } from "../../../src/cli/admin/replace.ts";
 import type { NodeId } from "../../../src/lib/base/ids.ts";
+import { FORMATS } from "../../../src/lib/base/member-formats.ts";
 import {
   type Answer,
   answerCodec,
@@ -58,6 +59,7 @@ async function found(nodes = 3): Promise<void> {
       nonce: 1,
       clusterId: undefined,
       channels: [],
+      formats: FORMATS,
     },
     receiver: {
       onMessage: ignore,

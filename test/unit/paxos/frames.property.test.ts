@@ -41,7 +41,7 @@ const identity: fc.Arbitrary<PeerIdentity> = fc.record({
   nonce: fc.maxSafeNat(),
   clusterId: fc.option(id, { nil: undefined }),
   channels: fc.array(name, { maxLength: 8 }),
-  formats: fc.option(fc.array(u32, { minLength: 1, maxLength: FORMATS_MAX }), { nil: undefined }),
+  formats: fc.array(u32, { maxLength: FORMATS_MAX }),
   predecessors: fc.option(fc.array(id, { minLength: 1, maxLength: PREDECESSORS_MAX }), {
     nil: undefined,
   }),
@@ -78,20 +78,15 @@ property(
     fc.array(fc.array(piece, { maxLength: 4 }), { minLength: 1, maxLength: 6 }),
     fc.boolean(),
     fc.infiniteStream(fc.nat(0xffff_ffff)),
-    fc.boolean(),
-    (messages, unfinished, sums, isOld) => {
+    (messages, unfinished, sums) => {
       const parts = messages.map((pieces) => Buffer.from(joined(pieces)));
-      const ended = isOld ? 0 : parts.length - (unfinished ? 1 : 0);
+      const ended = parts.length - (unfinished ? 1 : 0);
       const checksums = [...sums.take(ended)];
       const frame = joined(encodeMessages(messages, unfinished, checksums));
       const generated = encodeRequest({ type: "messages", parts, unfinished, checksums });
       expect(Buffer.compare(frame, generated)).toBe(0);
       const read = decodeRequest(frame);
-      expect(read).toMatchObject({
-        type: "messages",
-        unfinished,
-        ...(ended === 0 ? {} : { checksums }),
-      });
+      expect(read).toMatchObject({ type: "messages", unfinished, checksums });
       const found = read?.type === "messages" ? read.parts : [];
       expect(found.map((part) => Buffer.from(part))).toEqual(parts);
       expect(found.every(({ buffer }) => buffer === frame.buffer)).toBe(true);

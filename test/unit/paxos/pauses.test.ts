@@ -1,20 +1,14 @@
 /** `PaxosNode.pause` (E7) on a simulated network. A leader whose links are held seems blocked. */
 import { afterEach, expect, test } from "vitest";
 import { epoch } from "../../../src/lib/base/epoch.ts";
-import type { OpenTransport } from "../../../src/paxos/transport/transport.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 
 let world: NodeWorld;
 afterEach(() => world.end());
 
-async function start(nodes = 3, transportOfLast?: OpenTransport) {
+async function start(nodes = 3) {
   world = new NodeWorld(nodes);
-  for (const id of world.ids) {
-    await world.start(
-      id,
-      id === nodes && transportOfLast ? { transport: transportOfLast } : { init: nodes === 1 },
-    );
-  }
+  for (const id of world.ids) await world.start(id, { init: nodes === 1 });
   await world.apply("first");
   await world.pass(300);
   if (nodes > 1) await world.running(nodes).node.transferLeadership();
@@ -75,28 +69,4 @@ test.each(["dies", "closes"])("a paused leader that %s is replaced quickly", asy
   );
   await world.pass(500);
   expect(isReplaced()).toBe(true);
-});
-
-test("a member without format 7 receives no pause, and defers to one that does", async () => {
-  const received = new Set<string>();
-  const { node, led, silence, isReplaced } = await start(3, (identity, receiver) =>
-    world.network.transport("node-3:7000")(
-      { ...identity, formats: [1, 2, 3, 4, 5, 6] },
-      {
-        ...receiver,
-        onMessage: (from, message) => {
-          received.add(message.type);
-          receiver.onMessage(from, message);
-        },
-      },
-    ),
-  );
-  const wasReplaced = await node.pause(led, 60_000, async () => {
-    await world.pass(10);
-    silence(true);
-    await world.pass(4_000);
-    return isReplaced();
-  });
-  expect(wasReplaced).toBe(false);
-  expect(received).not.toContain("pause");
 });

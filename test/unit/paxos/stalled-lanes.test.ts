@@ -1,11 +1,9 @@
 /** One lane delivers nothing while the others work (F7, Q5), and situations that only look so. */
 import { afterEach, describe, expect, test } from "vitest";
-import { FORMATS } from "../../../src/lib/base/member-formats.ts";
 import { decodeResponse } from "../../../src/paxos/transport/frames.ts";
 import { StallDetector } from "../../../src/paxos/transport/stall-detector.ts";
-import type { OpenTransport } from "../../../src/paxos/transport/transport.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
-import { type Fate, type LaneFrame, LaneNetwork } from "../../support/paxos/lane-network.ts";
+import { type LaneFrame, LaneNetwork } from "../../support/paxos/lane-network.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 
 describe("a cluster", () => {
@@ -18,13 +16,9 @@ describe("a cluster", () => {
   let flushMs: number;
   afterEach(() => world.end());
 
-  async function start(
-    fate: (frame: LaneFrame) => Fate = () => 0,
-    formats = FORMATS,
-  ): Promise<void> {
+  async function start(): Promise<void> {
     world = new NodeWorld();
     network = new LaneNetwork(world.timers);
-    network.fate = fate;
     flushMs = 0;
     for (const id of world.ids) {
       const before = ({ name }: { readonly name: string }): Promise<void> | undefined =>
@@ -32,9 +26,7 @@ describe("a cluster", () => {
           ? new Promise((resolve) => void world.timers.after(flushMs, resolve))
           : undefined;
       world.setDisk(id, new FaultyDisk({ before }));
-      const transport: OpenTransport = (identity, ...rest) =>
-        network.transport(id)({ ...identity, formats }, ...rest);
-      await world.start(id, { transport });
+      await world.start(id, { transport: network.transport(id) });
     }
     await world.apply("before");
     await world.pass(1_000);
@@ -177,13 +169,6 @@ describe("a cluster", () => {
     expect(logged("lane-stalled")).toMatchObject([{ node: leader, peer, lane: "bulk" }]);
     const { appliedThrough } = world.running(leader).node.status();
     expect(world.running(peer).node.status()).toMatchObject({ appliedThrough });
-  });
-
-  test("redials nothing if its nodes acknowledge only the control lane, as older releases do", async () => {
-    await start((frame) => (isAcknowledgement(frame) ? "unsent" : 0), [1, 2, 3, 4, 5, 6]);
-    await timeProposal();
-    await world.pass(5_000);
-    expect(redials()).toEqual([]);
   });
 });
 

@@ -170,7 +170,12 @@ describe.each(["builtin", "grpc-js"] as const)("a peer on %s (F8)", (implementat
     const peer = new RawPeer(address);
     ends.push(() => peer.close());
     peer.send(helloOf(1, 2, "bulk"));
-    peer.send({ type: "messages", parts: [new Uint8Array(200_000)], unfinished: true });
+    peer.send({
+      type: "messages",
+      parts: [new Uint8Array(200_000)],
+      unfinished: true,
+      checksums: [],
+    });
     const repeat = await until("it has answered four times", () => peer.responses[3]);
     expect(repeat).toEqual({ type: "heard", frames: 0 });
   });

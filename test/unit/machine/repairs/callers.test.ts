@@ -26,29 +26,35 @@ test("a change has its authenticated caller, and a call on a node has none", asy
   expect(await run.readChange(cursor)).not.toHaveProperty("user");
 });
 
-test("the format is not written while a member cannot read it, also after a rollback", async () => {
+test("a member that is too old delays no caller or correction, and catches up once upgraded", async () => {
   let isOld = false;
   await using run = await startBank({
-    eraseWithinDays: 0.001,
     formats: (id) => FORMATS.filter((format) => !isOld || id !== 3 || format < 9),
   });
   const { cluster } = run;
+  const revisionOf = (id: number) =>
+    cluster.node(id).parts.application.findMachine("a").machine.state.revision;
   isOld = true;
-  await cluster.deploy(3, MACHINES);
-  await cluster.pass(3_000);
-  const change = await callAsAlice(run);
-  expect(change).not.toHaveProperty("user");
-  await expect(cluster.node(1).correct("a", NEW_ROW)).rejects.toThrow(/NOT_ACTIVE.*node 3/);
-  await expect(cluster.node(1).revert("a", change.cursor)).rejects.toThrow(/NOT_ACTIVE.*node 3/);
-  await cluster.until("erasure waits", () =>
-    /overdue.*node 3/.test(cluster.node(1).status().problems.join()),
+  cluster.kill(3);
+  cluster.restart(3);
+  await cluster.until("it is refused", () =>
+    cluster
+      .node(1)
+      .status()
+      .peers.some(({ problem }) => problem?.includes("0.10.0")),
   );
-  const { state } = cluster.node(1).parts.application.findMachine("a").machine;
-  for (const chunk of encodeState(state)) expect(chunk[1]).toBeLessThan(4);
+  expect((await callAsAlice(run)).user).toBe("alice");
+  await cluster.node(1).correct("a", NEW_ROW);
   isOld = false;
   await cluster.deploy(3, MACHINES);
-  await cluster.pass(3_000);
-  expect((await callAsAlice(run)).user).toBe("alice");
+  await cluster.until("it catches up", () => revisionOf(3) === revisionOf(1));
+});
+
+test("the active commands have the marks by which 0.11.0 records callers and deletions", async () => {
+  await using run = await startBank();
+  await run.set({ x: 1 });
+  const { state } = run.cluster.node(1).parts.application.findMachine("a").machine;
+  expect(state.active.commands).toEqual(expect.arrayContaining(["#format=9", "#format=10"]));
 });
 
 test("a correction works while a member is down, even if the others have restarted since", async () => {

@@ -1,7 +1,6 @@
 /** The deletion of a missing row is a conflict for a revert, but no reader of the feed sees it. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { FORMATS } from "../../../../src/lib/base/member-formats.ts";
 import { applyCatalog, applyCommand, applyExpiry } from "../../../../src/machine/apply.ts";
 import { encodeRepair } from "../../../../src/machine/built-ins/repair.ts";
 import { encodeStored } from "../../../../src/machine/encoding/values.ts";
@@ -128,24 +127,14 @@ property(
   ),
 );
 
-test("the format is written only if it is needed, and every member has reported it", async () => {
-  let isOld = true;
-  await using run = await startBank({
-    formats: (id) => FORMATS.filter((format) => !isOld || id !== 3 || format < 10),
-  });
+test("the format is written only if it is needed, even while a member is down", async () => {
+  await using run = await startBank();
   const { cluster } = run;
-  // Node 3 is old only to its peers, and would lead with this release's code.
-  if (cluster.leader === 3) cluster.handOver();
-  await cluster.until("another node leads", () => (cluster.leader ?? 3) !== 3);
   async function isWrittenAfter(writes: Record<number, string>, key: number): Promise<boolean> {
     await cluster.node(1).machines.a.replaceNotes([[key], writes]);
     const { state } = cluster.node(1).parts.application.findMachine("a").machine;
     return [...encodeState(state)].map(toHex).includes(fixture.chunk);
   }
-  expect(await isWrittenAfter({}, 1)).toBe(false);
-  isOld = false;
-  await cluster.deploy(3, { a: bank, b: bank });
-  await cluster.pass(3_000);
   expect(await isWrittenAfter({ 1: "set again" }, 1)).toBe(false);
   cluster.kill(3);
   for (const id of [1, 2]) await cluster.deploy(id, { a: bank, b: bank });

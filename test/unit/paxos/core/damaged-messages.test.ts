@@ -94,9 +94,10 @@ test("no flipped bit in a frame turns it into a different vote", () => {
   }
 });
 
-test("messages of an older release have no checksum, and are delivered", () => {
-  stream.onFrame(joined(encodeMessages([[messageCodec.encode(ACCEPTED)]], false)));
-  expect(received.messages).toEqual([ACCEPTED]);
+test("a message without a checksum is refused", () => {
+  stream.onFrame(joined(encodeMessages([[messageCodec.encode(ACCEPTED)]], false, [])));
+  expect(received.messages).toEqual([]);
+  expect(received.problems).toMatchObject([{ node: 2, fault: "malformed" }]);
 });
 
 describe("a long message", () => {

@@ -44,6 +44,7 @@ async function join(address: string) {
       clusterId: idOf(7),
       invite: () => false,
       refusalOf: () => undefined,
+      onIncompatible: () => undefined,
       member: {
         charter: { clusterId: idOf(7), founders: [{ ...member(1, "voter") }] },
         get configuration() {

@@ -1,6 +1,7 @@
 /** Nodes that join a running cluster, and members that change, with real nodes and virtual time. */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { NodeId } from "../../../../src/lib/base/ids.ts";
+import { FORMATS } from "../../../../src/lib/base/member-formats.ts";
 import { INIT_WARNING, nameOption } from "../../../../src/lib/base/option-names.ts";
 import type { MemberChange } from "../../../../src/paxos/core/model/configuration.ts";
 import type { ChangeOutcome } from "../../../../src/paxos/joining/admission.ts";
@@ -100,6 +101,7 @@ describe("a new machine", () => {
         nonce: 9,
         clusterId: undefined,
         channels: [],
+        formats: FORMATS,
       },
       receiver: {
         onMessage: () => undefined,

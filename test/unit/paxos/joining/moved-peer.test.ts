@@ -1,6 +1,7 @@
 /** A member that gets a new address while nothing reaches it at the old one. */
 import { expect, test } from "vitest";
 import type { NodeId, Slot } from "../../../../src/lib/base/ids.ts";
+import { FORMATS } from "../../../../src/lib/base/member-formats.ts";
 import type { Ballot } from "../../../../src/paxos/core/model/ballot.ts";
 import { createEntry } from "../../../../src/paxos/core/model/entry.ts";
 import type { PaxosMessage } from "../../../../src/paxos/core/model/messages.ts";
@@ -92,6 +93,7 @@ function identityOf(node: NodeId): PeerIdentity {
     nonce: node,
     clusterId: "c".repeat(32),
     channels: [],
+    formats: FORMATS,
   };
 }
 

@@ -11,6 +11,7 @@ import {
 import { withStoppedWal } from "../../../../src/paxos/storage/offline/stopped-wal.ts";
 import { concealClusterId } from "../../../../src/paxos/transport/peer-admission.ts";
 import { NodeWorld } from "../../../support/paxos/node-world.ts";
+import { createOldTransport } from "../../../support/paxos/old-release.ts";
 
 let world: NodeWorld;
 beforeEach(async () => {
@@ -117,6 +118,25 @@ test("M10: an old node stops when it dials a member that joined later and was re
   await world.start(2);
   await expectToStop(2);
   await expectToRun(4);
+});
+
+test.each([
+  ["recovered", recoverElsewhere],
+  ["restored", restoreElsewhere],
+])("M10, I8: a node that is too old stops when it dials a %s cluster", async (_, replace) => {
+  await replace();
+  await join(4, at(8), at(3));
+  await world.start(2, { transport: createOldTransport(world, 2) });
+  await expectToStop(2);
+  await expectToRun(1, 4);
+});
+
+test("M10, I8: an old node stops when it dials a recovered cluster that is too old", async () => {
+  await recover(1);
+  await world.start(1, { transport: createOldTransport(world, 1) });
+  await world.start(2);
+  await expectToStop(2);
+  await expectToRun(1);
 });
 
 test("M10: an old node stops when a member that joined later dials it", async () => {

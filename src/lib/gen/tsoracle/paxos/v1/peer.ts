@@ -99,15 +99,15 @@ export interface Claim {
    * has none.
    */
   channels: string[];
-  /** The log and snapshot formats that the node supports. Empty means format 1 only. */
+  /** The log and snapshot formats that the node supports. A node without format 11 is refused. */
   formats: number[];
   /** The node's peer address, as HOST:PORT. If empty, peers use the address in their member lists. */
   address: string;
   /** The node's client endpoint, as HOST:PORT. Empty if the node did not report one. */
   endpoint: string;
   /**
-   * The IDs of the clusters from which this cluster was recovered, newest first, at most 64. Older
-   * releases leave it empty. A restored cluster lists hashes instead, except in a refusal.
+   * The IDs of the clusters from which this cluster was recovered, newest first, at most 64. A
+   * restored cluster lists hashes instead, except in a refusal.
    */
   predecessors: string[];
   /**
@@ -136,7 +136,7 @@ export interface Messages {
   /**
    * The CRC-32 of each message that ends in this frame, in order. For a message of more than 32,768
    * bytes, it covers only the first and last 16,384 bytes; the bytes in between are records and
-   * snapshot chunks, which have separate checksums. Older releases leave it empty.
+   * snapshot chunks, which have separate checksums.
    */
   checksums: number[];
 }
@@ -164,10 +164,7 @@ export interface Refusal {
   successor: Claim | undefined;
 }
 
-/**
- * An acknowledgement, which proves that the receiver is still reading. Older releases send it only
- * on the control lane. On the other lanes, one for 0 frames follows the Welcome to announce them.
- */
+/** An acknowledgement, which proves that the receiver is still reading. */
 export interface Heard {
   /** The number of frames received on this stream after the Hello. */
   frames: bigint;

@@ -2,11 +2,15 @@ import { describe, expect, test } from "vitest";
 import { readModule, readSource, sourceFiles } from "./modules.ts";
 
 describe("the simulator does not depend on the rules of the protocol", () => {
-  const folder = new URL("../../src/testing/cluster/", import.meta.url);
-  /** All files but the checkers, which are there to check these rules. */
-  const files = sourceFiles(folder).filter(
-    (file) => !file.startsWith("safety") && file !== "observed.ts",
+  const folders = ["../../src/testing/cluster/", "../support/simulators/cluster/"].map(
+    (path) => new URL(path, import.meta.url),
   );
+  /** All files but the checkers, which are there to check these rules. */
+  const files = folders
+    .flatMap((folder) =>
+      sourceFiles(folder).map((file) => ({ file, source: readSource(folder, file) })),
+    )
+    .filter(({ file }) => !file.startsWith("safety") && file !== "observed.ts");
   /**
    * The values that the simulator may import from paxos/core, by module. Types are free. The disk
    * needs `entry` to check chains, and the codec encodes messages without looking into them.
@@ -22,7 +26,7 @@ describe("the simulator does not depend on the rules of the protocol", () => {
     /^(compareBallots|sameBallot|maxBallot|quorumOf|votersOf|isVoter|advanceDecided|baseOrigin|baseChain|readSeq|hintDecided|promiseFor)$/;
 
   test("there is a simulator", () => {
-    expect(files).toEqual(
+    expect(files.map(({ file }) => file)).toEqual(
       expect.arrayContaining([
         "cluster.ts",
         "disk.ts",
@@ -34,11 +38,10 @@ describe("the simulator does not depend on the rules of the protocol", () => {
     );
   });
 
-  test.each(files)("%s", (file) => {
-    const source = readSource(folder, file);
+  test.each(files)("$file", ({ source }) => {
     const core = [
       ...source.matchAll(
-        /^import (type )?\{([^}]*)\} from "(?:\.\.\/)+paxos\/core\/(?:model\/)?([a-z-]+)\.ts";$/gm,
+        /^import (type )?\{([^}]*)\} from "(?:\.\.\/)+(?:src\/)?paxos\/core\/(?:model\/)?([a-z-]+)\.ts";$/gm,
       ),
     ];
     expect(core.length, "every import of the core is one that this test can read").toBe(
@@ -61,8 +64,8 @@ describe("the simulator does not depend on the rules of the protocol", () => {
   });
 
   test("no file looks into a message", () => {
-    const reads = files.flatMap((file) =>
-      readModule(readSource(folder, file))
+    const reads = files.flatMap(({ file, source }) =>
+      readModule(source)
         .names.filter(({ text, member }) => text === "message" && member !== undefined)
         .map(({ member }) => `${file}: message.${member}`),
     );
@@ -72,9 +75,9 @@ describe("the simulator does not depend on the rules of the protocol", () => {
       "cluster.ts: message.bytes",
       "cluster.ts: message.entries",
     ]);
-    const compared = files.filter((file) =>
-      /message\.type\s*[!=]==|switch \(message/.test(readSource(folder, file)),
+    const compared = files.filter(({ source }) =>
+      /message\.type\s*[!=]==|switch \(message/.test(source),
     );
-    expect(compared).toEqual([]);
+    expect(compared.map(({ file }) => file)).toEqual([]);
   });
 });

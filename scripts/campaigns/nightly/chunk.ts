@@ -7,8 +7,8 @@
  */
 import { inspect } from "node:util";
 import { countMarks } from "../../../src/lib/base/marks.ts";
+import { SimulationFailure } from "../../../src/testing/cluster/failure.ts";
 import type { Profile } from "../../../src/testing/cluster/settings.ts";
-import { SimulationFailure } from "../../../src/testing/cluster/simulation.ts";
 import { figuresOf, type RunFigures, runCluster } from "../sim/cluster-run.ts";
 import { writeFailureFile } from "../sim/failure-file.ts";
 import { type Chunk, writeWhole } from "./results.ts";

@@ -1,6 +1,9 @@
 /** Runs one cluster simulation for `npm run sim` and `npm run nightly`. */
 import type { Profile } from "../../../src/testing/cluster/settings.ts";
-import { type ClusterReport, simulateCluster } from "../../../src/testing/cluster/simulation.ts";
+import {
+  type ClusterReport,
+  simulateCluster,
+} from "../../../test/support/simulators/cluster/simulation.ts";
 
 /** The statistics of a run whose distribution over many runs is reported. */
 export const FIGURES = [

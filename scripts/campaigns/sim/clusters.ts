@@ -1,7 +1,8 @@
 /** Simulates clusters with consecutive seeds, and prints statistics about the runs. */
 import { inspect } from "node:util";
+import { SimulationFailure } from "../../../src/testing/cluster/failure.ts";
 import type { Profile } from "../../../src/testing/cluster/settings.ts";
-import { type ClusterReport, SimulationFailure } from "../../../src/testing/cluster/simulation.ts";
+import type { ClusterReport } from "../../../test/support/simulators/cluster/simulation.ts";
 import {
   BUSY_RUN,
   FIGURES,

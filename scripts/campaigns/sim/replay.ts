@@ -8,10 +8,11 @@ import {
   type RecordedRun,
   replayRun,
 } from "../../../src/paxos/node/recorder.ts";
-import { SimulationFailure, simulateCluster } from "../../../src/testing/cluster/simulation.ts";
+import { SimulationFailure } from "../../../src/testing/cluster/failure.ts";
 import { type TraceEvent, TraceRecorder } from "../../../src/testing/cluster/trace/trace.ts";
 import { traceDiagram } from "../../../src/testing/diagram/diagram.ts";
-import { formatTraceEvent } from "../../../src/testing/diagram/trace-text.ts";
+import { simulateCluster } from "../../../test/support/simulators/cluster/simulation.ts";
+import { formatTraceEvent } from "../../../test/support/simulators/cluster/trace-line.ts";
 import { readFailureFile } from "./failure-file.ts";
 import { exitWithUsageError } from "./options.ts";
 

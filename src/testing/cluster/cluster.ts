@@ -16,13 +16,12 @@ import type { Actions, Answered, Settled, TurnInput } from "../../paxos/turn/act
 import { SimulatedDisk } from "./disk.ts";
 import { type ClusterEvent, EventQueue, type NodeEvent } from "./events.ts";
 import { StalledLanes } from "./lanes.ts";
-import type { RestorableMachine } from "./machine.ts";
 import { type Arrivals, Network, type NetworkSettings } from "./network.ts";
 import type { ClusterObserver } from "./observed.ts";
 import { SimulatedProcess, type StartingProcess } from "./process.ts";
 import type { CatchUpTraffic } from "./safety/traffic.ts";
 import { type ClusterSettings, diskOf } from "./settings.ts";
-import type { SnapshotStep } from "./snapshots.ts";
+import type { RestorableMachine, SnapshotStep } from "./snapshots.ts";
 import { TraceHash } from "./trace/hash.ts";
 import type { MessageFate, Trace } from "./trace/trace.ts";
 import { Tracer } from "./trace/tracer.ts";

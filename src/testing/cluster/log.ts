@@ -9,8 +9,8 @@ import type { Leadership, ProposalOutcome, ReplicatedLog } from "../../log.ts";
 import type { RequestNumber } from "../../paxos/core/model/effects.ts";
 import type { Answered, Settled, TurnInput } from "../../paxos/turn/actions.ts";
 import type { Cluster } from "./cluster.ts";
+import type { RequestWatcher } from "./observed.ts";
 import type { SimulatedProcess } from "./process.ts";
-import type { RequestWatcher } from "./workload.ts";
 
 export class SimulatedLog implements ReplicatedLog {
   readonly membersWithoutFormat: ReplicatedLog["membersWithoutFormat"];

@@ -95,3 +95,9 @@ export class Violation extends Error {
     this.details = details;
   }
 }
+
+/** Called for every proposal, read and confirmation before the node receives it. */
+export interface RequestWatcher {
+  proposed(process: ObservedProcess, id: RequestNumber, payload: Uint8Array): void;
+  asked(process: ObservedProcess, id: RequestNumber, kind: "read" | "confirm"): void;
+}

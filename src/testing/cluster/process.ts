@@ -12,8 +12,8 @@ import { KnownProcesses } from "../../paxos/transport/known-processes.ts";
 import type { TurnInput } from "../../paxos/turn/actions.ts";
 import { Turn } from "../../paxos/turn/turn.ts";
 import type { SimulatedDisk } from "./disk.ts";
-import type { RestorableMachine } from "./machine.ts";
 import type { ClusterObserver, ObservedProcess } from "./observed.ts";
+import type { RestorableMachine } from "./snapshots.ts";
 import { SimulatedSnapshots } from "./snapshots.ts";
 
 /** Records the inputs of a process for the trace. */

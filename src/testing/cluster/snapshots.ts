@@ -6,11 +6,16 @@
 import { createHash } from "node:crypto";
 import type { Slot } from "../../lib/base/ids.ts";
 import type { Prng } from "../../lib/base/prng.ts";
+import type { Prepared, StateMachine } from "../../log.ts";
 import type { SnapshotMeta } from "../../paxos/core/model/snapshot.ts";
 import type { Capture, TurnInput } from "../../paxos/turn/actions.ts";
 import type { SnapshotWork } from "../../paxos/turn/snapshot-transfer.ts";
 import type { SimulatedDisk } from "./disk.ts";
-import type { RestorableMachine } from "./machine.ts";
+
+/** A state machine that can be restored from the concatenated chunks of its snapshot. */
+export interface RestorableMachine extends StateMachine {
+  prepare(snapshot: Uint8Array): Prepared;
+}
 
 /** One step of this work. */
 export type SnapshotStep =

@@ -6,7 +6,8 @@
 import { isError, messageOf } from "../../lib/base/errors.ts";
 import { soon } from "../../lib/platform/timers.ts";
 import type { Cluster } from "./cluster.ts";
-import type { ClusterUsers, Run, RunReport } from "./run.ts";
+import type { Run, RunReport } from "./run.ts";
+import type { ClusterUsers } from "./users.ts";
 
 export class VirtualTasks {
   readonly #cluster: Cluster;

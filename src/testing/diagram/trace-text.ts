@@ -18,17 +18,6 @@ export interface TraceWords {
   readonly details?: unknown;
 }
 
-/**
- * Formats an event as one line: the time in milliseconds, the event's number, the node (with a
- * prime for an impostor), a description, and the details as JSON.
- */
-export function formatTraceEvent(event: TraceEvent): string {
-  const { what, details } = traceWords(event);
-  const node = `${event.node ?? "-"}${event.impostor ? "'" : ""}`;
-  const rest = details === undefined ? "" : ` ${JSON.stringify(details)}`;
-  return `${(event.atUs / 1000).toFixed(3).padStart(10)} #${event.number} ${node} ${what}${rest}`;
-}
-
 export function traceWords(event: TraceEvent): TraceWords {
   const [what, details] = describeEvent(event);
   return details === undefined ? { what } : { what, details: abbreviate(details) };

@@ -4,11 +4,11 @@
  */
 import { afterAll, expect, test } from "vitest";
 import { createPrng } from "../../../src/lib/base/prng.ts";
+import { isNightly } from "../../support/seeds.ts";
 import {
   checkLinearizability,
   formatHistory,
-} from "../../../src/testing/checkers/linearizability.ts";
-import { isNightly } from "../../support/seeds.ts";
+} from "../../support/simulators/checkers/linearizability.ts";
 import { MapCluster, MapLoad } from "./map-cluster.ts";
 
 const ROUNDS = Number(process.env["ROUNDS"] ?? (isNightly ? 6 : 4));

@@ -8,9 +8,9 @@ import {
   type ServiceError,
   status,
 } from "@grpc/grpc-js";
-import type { KeyOperation } from "../../../src/testing/checkers/linearizability.ts";
 import { ManagedNode, NodeGroup } from "../../support/processes/node-group.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
+import type { KeyOperation } from "../../support/simulators/checkers/linearizability.ts";
 
 const EXAMPLE = fileURLToPath(new URL("../../../examples/replicated-map.ts", import.meta.url));
 const json = {

@@ -7,11 +7,11 @@ import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
+import { serialize } from "node:v8";
 import { PNG } from "pngjs";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { slot } from "../../../src/lib/base/ids.ts";
 import { drawSettings } from "../../../src/testing/cluster/settings.ts";
-import { simulateCluster } from "../../../src/testing/cluster/simulation.ts";
 import { type TraceEvent, TraceRecorder } from "../../../src/testing/cluster/trace/trace.ts";
 import { traceDiagram } from "../../../src/testing/diagram/diagram.ts";
 import { type Browser, type BrowserPage, launchChromium } from "../../support/chromium.ts";
@@ -25,6 +25,7 @@ import {
   prepare,
 } from "../../support/paxos/traces.ts";
 import { Processes } from "../../support/processes/server-process.ts";
+import { simulateCluster } from "../../support/simulators/cluster/simulation.ts";
 import { isMissing } from "../../support/tools.ts";
 
 const root = new URL("../../../", import.meta.url);
@@ -292,12 +293,16 @@ describe.skipIf(isMissing("chromium"))("a diagram in a browser", () => {
     expect(sim.stderr).toBe("");
     expect(sim.stdout).toMatch(/events drawn: .*replayed\.html\n$/);
     const built = join(folder, "built.html");
+    const recorder = new TraceRecorder();
+    simulateCluster({ seed: 3, profile: "calm", settings, trace: recorder.trace });
+    const recorded = join(folder, "events");
+    writeFileSync(recorded, serialize(recorder.events));
     const script = `
       import { writeFileSync, readFileSync } from "node:fs";
-      import { simulateCluster, TraceRecorder, traceDiagram } from ${JSON.stringify(new URL("dist/testing/index.js", root).href)};
-      const recorder = new TraceRecorder();
-      simulateCluster({ ...JSON.parse(readFileSync(${JSON.stringify(failure)}, "utf8")), trace: recorder.trace });
-      writeFileSync(${JSON.stringify(built)}, traceDiagram(recorder.events, { title: "seed 3, profile calm" }));`;
+      import { deserialize } from "node:v8";
+      import { traceDiagram } from ${JSON.stringify(new URL("dist/testing/index.js", root).href)};
+      const events = deserialize(readFileSync(${JSON.stringify(recorded)}));
+      writeFileSync(${JSON.stringify(built)}, traceDiagram(events, { title: "seed 3, profile calm" }));`;
     expect(runNode("--input-type=module", "--eval", script)).toMatchObject({
       status: 0,
       stderr: "",

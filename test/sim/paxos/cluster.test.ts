@@ -1,8 +1,9 @@
 import { describe, expect, test } from "vitest";
 import { resolveCoreOptions } from "../../../src/paxos/core/model/options.ts";
+import { SimulationFailure } from "../../../src/testing/cluster/failure.ts";
 import { drawSettings, PROFILES } from "../../../src/testing/cluster/settings.ts";
-import { SimulationFailure, simulateCluster } from "../../../src/testing/cluster/simulation.ts";
 import { isNightly, seedsUpTo } from "../../support/seeds.ts";
+import { simulateCluster } from "../../support/simulators/cluster/simulation.ts";
 
 describe.each(PROFILES)("profile %s", (profile) => {
   test.each(seedsUpTo(6))(

@@ -1,7 +1,7 @@
 /** Simulated clusters whose disks and links are slow. */
 import { expect, test } from "vitest";
-import { simulateCluster } from "../../../src/testing/cluster/simulation.ts";
 import { seedsUpTo } from "../../support/seeds.ts";
+import { simulateCluster } from "../../support/simulators/cluster/simulation.ts";
 
 test.each(seedsUpTo(57))(
   "seed %i: a slow majority decides, and a returning node is sent its backlog once",

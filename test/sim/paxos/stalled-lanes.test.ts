@@ -3,8 +3,8 @@ import { expect, test } from "vitest";
 import { resolveCoreOptions } from "../../../src/paxos/core/model/options.ts";
 import type { ClusterObserver } from "../../../src/testing/cluster/observed.ts";
 import { drawSettings } from "../../../src/testing/cluster/settings.ts";
-import { simulateCluster } from "../../../src/testing/cluster/simulation.ts";
 import { seedsUpTo } from "../../support/seeds.ts";
+import { simulateCluster } from "../../support/simulators/cluster/simulation.ts";
 
 const nothing = (): void => undefined;
 

@@ -2,11 +2,11 @@
 import { describe, expect, test } from "vitest";
 import { InvariantViolation } from "../../../src/lib/base/invariant.ts";
 import type { SnapshotView, StateMachine } from "../../../src/log.ts";
+import { SimulationFailure } from "../../../src/testing/cluster/failure.ts";
 import {
   type MachineReport,
   simulateMachine,
 } from "../../../src/testing/cluster/machine-simulation.ts";
-import { SimulationFailure } from "../../../src/testing/cluster/simulation.ts";
 
 const bytes = (value: unknown): Uint8Array => Buffer.from(JSON.stringify(value));
 const parse = (encoded: Uint8Array) => JSON.parse(Buffer.from(encoded).toString());

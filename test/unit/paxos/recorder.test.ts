@@ -16,7 +16,7 @@ import {
   replayRun,
 } from "../../../src/paxos/node/recorder.ts";
 import { PROFILES } from "../../../src/testing/cluster/settings.ts";
-import { simulateCluster } from "../../../src/testing/cluster/simulation.ts";
+import { simulateCluster } from "../../support/simulators/cluster/simulation.ts";
 
 type StepArguments = [inputs: readonly Input[], nowMs: number];
 

@@ -6,9 +6,9 @@ import type { Image, PersistBatch, PersistOp } from "../../../src/paxos/core/mod
 import { resolveCoreOptions } from "../../../src/paxos/core/model/options.ts";
 import { genesisOf } from "../../../src/paxos/forming/genesis.ts";
 import { type DiskSettings, SimulatedDisk } from "../../../src/testing/cluster/disk.ts";
-import { encodeCommand, ListMachine } from "../../../src/testing/cluster/machine.ts";
 import { drawSettings, PROFILES } from "../../../src/testing/cluster/settings.ts";
 import { SimulatedSnapshots } from "../../../src/testing/cluster/snapshots.ts";
+import { encodeCommand, ListMachine } from "../../support/simulators/cluster/machine.ts";
 
 const node = 1 as NodeId;
 const storageId = "1".padStart(32, "0");

@@ -1,6 +1,5 @@
 import { describe, expect, test } from "vitest";
 import { slot } from "../../../src/lib/base/ids.ts";
-import { simulateCluster } from "../../../src/testing/cluster/simulation.ts";
 import { TraceRecorder } from "../../../src/testing/cluster/trace/trace.ts";
 import { traceDiagram } from "../../../src/testing/diagram/diagram.ts";
 import { type Filter, Layout } from "../../../src/testing/diagram/layout.ts";
@@ -13,6 +12,7 @@ import {
   node,
   prepare,
 } from "../../support/paxos/traces.ts";
+import { simulateCluster } from "../../support/simulators/cluster/simulation.ts";
 
 const EVERYTHING: Filter = { hiddenKinds: new Set(), hiddenLanes: new Set(), text: "" };
 

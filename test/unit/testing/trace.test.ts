@@ -1,15 +1,15 @@
 import { describe, expect, test } from "vitest";
 import { slot } from "../../../src/lib/base/ids.ts";
+import { SimulationFailure } from "../../../src/testing/cluster/failure.ts";
 import { type ClusterObserver, Violation } from "../../../src/testing/cluster/observed.ts";
 import { PROFILES } from "../../../src/testing/cluster/settings.ts";
+import { type TraceEvent, TraceRecorder } from "../../../src/testing/cluster/trace/trace.ts";
+import { accepted, HandMadeTrace, node } from "../../support/paxos/traces.ts";
 import {
   type ClusterReport,
-  SimulationFailure,
   simulateCluster,
-} from "../../../src/testing/cluster/simulation.ts";
-import { type TraceEvent, TraceRecorder } from "../../../src/testing/cluster/trace/trace.ts";
-import { formatTraceEvent } from "../../../src/testing/diagram/trace-text.ts";
-import { accepted, HandMadeTrace, node } from "../../support/paxos/traces.ts";
+} from "../../support/simulators/cluster/simulation.ts";
+import { formatTraceEvent } from "../../support/simulators/cluster/trace-line.ts";
 
 function traced(options: Parameters<typeof simulateCluster>[0]): {
   readonly events: readonly TraceEvent[];

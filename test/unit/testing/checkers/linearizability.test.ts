@@ -1,12 +1,12 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { createPrng } from "../../../../src/lib/base/prng.ts";
+import { property } from "../../../support/property.ts";
 import {
   checkLinearizability,
   formatHistory,
   type KeyOperation,
-} from "../../../../src/testing/checkers/linearizability.ts";
-import { property } from "../../../support/property.ts";
+} from "../../../support/simulators/checkers/linearizability.ts";
 
 const write = (value: string, invokedAt: number, returnedAt?: number): KeyOperation => ({
   key: "k",

@@ -2,13 +2,9 @@
  * The state machine of `simulateCluster`: a list of values under each key. Its hash depends on
  * every command and on their order.
  */
-import type { AppliedAt, Prepared, RestoreSink, SnapshotView, StateMachine } from "../../log.ts";
-import { mix } from "./trace/hash.ts";
-
-/** A state machine that can be restored from the concatenated chunks of its snapshot. */
-export interface RestorableMachine extends StateMachine {
-  prepare(snapshot: Uint8Array): Prepared;
-}
+import type { AppliedAt, Prepared, RestoreSink, SnapshotView } from "../../../../src/log.ts";
+import type { RestorableMachine } from "../../../../src/testing/cluster/snapshots.ts";
+import { mix } from "../../../../src/testing/cluster/trace/hash.ts";
 
 export interface Command {
   /** `write` replaces the list by one value, `append` adds one. */

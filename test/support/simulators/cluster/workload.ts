@@ -3,17 +3,17 @@
  * through the leader, and time out when a response takes too long. They record every request and
  * its result, and `operations` returns that history for the linearizability checker.
  */
-import type { Prng } from "../../lib/base/prng.ts";
-import type { RequestNumber } from "../../paxos/core/model/effects.ts";
-import type { Answered, Settled } from "../../paxos/turn/actions.ts";
+import type { Prng } from "../../../../src/lib/base/prng.ts";
+import type { RequestNumber } from "../../../../src/paxos/core/model/effects.ts";
+import type { Answered, Settled } from "../../../../src/paxos/turn/actions.ts";
+import type { Cluster } from "../../../../src/testing/cluster/cluster.ts";
+import { drawBetween } from "../../../../src/testing/cluster/network.ts";
+import type { RequestWatcher } from "../../../../src/testing/cluster/observed.ts";
+import type { SimulatedProcess } from "../../../../src/testing/cluster/process.ts";
+import type { WorkloadSettings } from "../../../../src/testing/cluster/settings.ts";
+import type { ClusterUsers } from "../../../../src/testing/cluster/users.ts";
 import type { KeyOperation } from "../checkers/linearizability.ts";
-import type { Cluster } from "./cluster.ts";
 import { encodeCommand, ListMachine } from "./machine.ts";
-import { drawBetween } from "./network.ts";
-import type { ObservedProcess } from "./observed.ts";
-import type { SimulatedProcess } from "./process.ts";
-import type { ClusterUsers } from "./run.ts";
-import type { WorkloadSettings } from "./settings.ts";
 
 type RequestKind = "write" | "append" | "read" | "confirm";
 
@@ -31,12 +31,6 @@ interface Request {
   state: "open" | "ok" | "not-applied" | "unknown";
   /** The list that a read returned. */
   result: readonly number[] | undefined;
-}
-
-/** Called for every proposal, read and confirmation before the node receives it. */
-export interface RequestWatcher {
-  proposed(process: ObservedProcess, id: RequestNumber, payload: Uint8Array): void;
-  asked(process: ObservedProcess, id: RequestNumber, kind: "read" | "confirm"): void;
 }
 
 /** The number of keys in use at a time. */

@@ -9,7 +9,7 @@
  * list as a single state, "unseen". It tries an unanswered update only if a remaining read needs
  * the resulting list.
  */
-import { invariant } from "../../lib/base/invariant.ts";
+import { invariant } from "../../../../src/lib/base/invariant.ts";
 
 export interface KeyOperation {
   readonly key: string;

@@ -8,7 +8,7 @@ import type { PeerTimers } from "../../lib/platform/timers.ts";
 import type { Round } from "../../machine/round.ts";
 import { sizeOfResult } from "../../machine/sessions/call-sessions.ts";
 import type { Catalog } from "../../machine/tables/catalog.ts";
-import type { AppendResult } from "./writer.ts";
+import type { AppendResult } from "./results.ts";
 
 /** A round that has been appended, and has no outcome yet. */
 interface RoundInFlight {

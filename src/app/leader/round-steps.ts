@@ -1,9 +1,15 @@
 /** The steps of a round of calls that are the same on every log. */
+import type { Epoch } from "../../lib/base/epoch.ts";
 import type { Fork } from "../../machine/fork.ts";
 import { packTimestamp } from "../../oracle/rules/timestamp.ts";
 import type { GrantedTimestamps } from "../../server/requests/serving.ts";
 import { hasExpired, type QueuedOffer } from "./offer-queue.ts";
-import type { Timestamps } from "./writer.ts";
+
+/** Consecutive timestamps. They may be used only in an entry of the epoch that granted them. */
+export interface Timestamps {
+  readonly epoch: Epoch;
+  readonly first: bigint;
+}
 
 /** The target duration of a round, which ends after the call that reaches it. */
 export const ROUND_MS = 20;

@@ -1,12 +1,5 @@
 /** The results of the leader's writes to the log of one machine. */
-import type { Epoch } from "../../lib/base/epoch.ts";
 import type { QueuedOffer } from "./offer-queue.ts";
-
-/** Consecutive timestamps. They may be used only in an entry of the epoch that granted them. */
-export interface Timestamps {
-  readonly epoch: Epoch;
-  readonly first: bigint;
-}
 
 export type AppendResult =
   | { readonly status: "applied" }

@@ -15,7 +15,7 @@ const QUERIES = ["test/unit/machine/queries.property.test.ts"] as const;
 const MISTAKES = ["test/unit/app/values/mistakes.test.ts"] as const;
 const EXPIRY = ["test/unit/app/expiry.test.ts"] as const;
 const FAILURES = ["test/unit/app/failures.test.ts"] as const;
-const SWITCHOVER = ["test/unit/app/switchover.test.ts"] as const;
+const INPUT_LOGS = ["test/unit/app/input-logs.test.ts"] as const;
 const DATA = ["test/sim/app/data.property.test.ts"] as const;
 const INDEXES = ["test/unit/app/indexes.test.ts"] as const;
 const CHANGES = ["test/unit/app/changes.test.ts"] as const;
@@ -76,15 +76,15 @@ export const APP_MUTANTS: readonly Mutant[] = [
     tests: MISTAKES,
   },
   {
-    name: "app: restart: a snapshot makes a differing replay permanent",
+    name: "app: inputs: a snapshot makes a differing replay permanent",
     edits: [
       {
         file: "src/app/replica/defined-machine.ts",
-        find: "this.hasInputs || this.replay.differsAt !== undefined",
+        find: "this.hasInputs && this.replay.isReplaying",
         replace: "false",
       },
     ],
-    tests: RESTART,
+    tests: INPUT_LOGS,
   },
   {
     name: "app: restart: a node closes before its snapshot can be used",
@@ -398,36 +398,36 @@ export const APP_MUTANTS: readonly Mutant[] = [
     tests: EFFECTS,
   },
   {
-    name: "app: one-way switch: the leader returns to inputs while a member is down",
-    breaks: ["commands"],
-    edits: [
-      {
-        file: "src/app/legacy/switchover.ts",
-        find: "if (revision > 0) return true;",
-        replace: "if (revision > 0) return this.#lacking.length === 0;",
-      },
-    ],
-    tests: SWITCHOVER,
-  },
-  {
-    name: "app: commands can be edited before the snapshots",
+    name: "app: inputs: commands can be edited before the snapshots",
     breaks: ["activation"],
     edits: [
       {
-        file: "src/app/legacy/switchover.ts",
-        find: "this.#parts.members.haveCompacted(switchedAt)",
+        file: "src/app/members/members.ts",
+        find: "this.haveCompacted(switchedAt)",
         replace: "true",
       },
     ],
-    tests: SWITCHOVER,
+    tests: INPUT_LOGS,
   },
   {
-    name: "app: the switch ignores a follower's objection",
+    name: "app: inputs: the switch leaves the last inputs without a check",
     breaks: ["activation"],
     edits: [
-      { file: "src/app/legacy/switchover.ts", find: "? consent.isGiven :", replace: "? true :" },
+      { file: "src/app/leader/rounds.ts", find: "await this.appendCheck(epoch);", replace: "" },
     ],
-    tests: SWITCHOVER,
+    tests: INPUT_LOGS,
+  },
+  {
+    name: "app: inputs: a replay that produces other rows continues",
+    breaks: ["activation"],
+    edits: [
+      {
+        file: "src/app/replica/input-replay.ts",
+        find: "recorded.hash !== state.hash",
+        replace: "false",
+      },
+    ],
+    tests: INPUT_LOGS,
   },
   {
     name: "app: the results of a removed member stay",
@@ -492,7 +492,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     tests: CALLS,
   },
   {
-    name: "app: the hash of inputs omits the contents of rows and results",
+    name: "app: inputs: the hash omits the contents of rows and results",
     breaks: ["activation"],
     edits: [
       {
@@ -501,10 +501,10 @@ export const APP_MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    tests: RELEASES,
+    tests: INPUT_LOGS,
   },
   {
-    name: "app: a replay that allocates other numbers continues",
+    name: "app: inputs: a replay that allocates other numbers continues",
     breaks: ["activation"],
     edits: [
       {
@@ -513,7 +513,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
         replace: "false",
       },
     ],
-    tests: RELEASES,
+    tests: INPUT_LOGS,
     needsAssertions: true,
   },
   {

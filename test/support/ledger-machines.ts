@@ -13,3 +13,17 @@ const ledger = defineMachine({
 });
 
 export const machines = { ledger };
+
+/** Its command takes the same numbers for new orders, but stores other rows. */
+export const edited: typeof machines = {
+  ledger: defineMachine({
+    state: ledger.state,
+    commands: {
+      issue({ invoices }, { order }: { order: string; key?: string }, tx) {
+        const number = tx.nextNumber("invoices", { first: 1n });
+        invoices.set(order, -number);
+        return number;
+      },
+    },
+  }),
+};

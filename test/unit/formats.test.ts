@@ -297,7 +297,6 @@ const FORMATS: Readonly<Record<string, Rows>> = {
     ),
     ...codecRows(messageCodec, {
       offer: { type: "offer", machine: "ledger", batch, deadlineMs: 10_000, isResent: true },
-      consent: { type: "consent", machine: "ledger", isGiven: true },
       profile: {
         type: "profile",
         warningBytes: 5,
@@ -328,7 +327,6 @@ const FORMATS: Readonly<Record<string, Rows>> = {
       check: { type: "check", hash: 0xffff_fffe, numbersHash: 1 },
     }),
     ...codecRows(messageCodec, {
-      forward: { type: "calls", machine: "ledger", batch },
       request: { type: "request", path: "/a/B", ...response },
       response: { type: "response", code: 3, details: "é", ...response },
       report: { type: "report", compactedThrough: 8, machines: [{ name: "ledger", checks }] },

@@ -28,7 +28,7 @@ export async function loadMachines({
   machines: path,
 }: MachinesFlags): Promise<ReplayMachines | undefined> {
   if (path === undefined) return undefined;
-  const { machines } = await importFile(path).catch((error: unknown) => {
+  const { machines, replication } = await importFile(path).catch((error: unknown) => {
     throw usageError(`cannot load --machines ${path}: ${messageOf(error)}`);
   });
   if (typeof machines !== "object" || machines === null || "oracle" in machines) {
@@ -37,7 +37,7 @@ export async function loadMachines({
     );
   }
   const { instantiate } = await import("../../app/node/open.ts");
-  const instances = instantiate(machines);
+  const instances = instantiate(machines, replication);
   for (const [name, machine] of Object.entries(instances.machines)) {
     if (typeof machine?.apply !== "function") {
       throw usageError(

@@ -43,15 +43,17 @@ export class SnapshotSchedule {
 
   /** @param newestBytes the size of the newest snapshot, or 0 */
   isDue(newestBytes: number): boolean {
+    const estimate = this.#estimate();
+    if (estimate.isProvisional) return false;
     const { snapshotEntries, snapshotBytes } = this.#options;
     const isLogLong = this.#entries >= snapshotEntries || this.#bytes >= snapshotBytes;
     if (isLogLong && this.#bytes * SNAPSHOT_BYTES_PER_LOG_BYTE >= newestBytes) return true;
-    const estimate = this.#estimate();
     return estimate.replay >= this.#findLimit(WHILE_RUNNING, estimate, newestBytes);
   }
 
   isDueAtStop(newestBytes: number): boolean {
     const estimate = this.#estimate();
+    if (estimate.isProvisional) return false;
     return this.#sumReplay(estimate) >= this.#findLimit(AT_STOP, estimate, newestBytes);
   }
 
@@ -87,7 +89,6 @@ export class SnapshotSchedule {
 
   /** `newestBytes` accounts for large rows, and for machines that make no estimate. */
   #findLimit(threshold: Threshold, estimate: WorkEstimate, newestBytes: number): number {
-    if (estimate.isProvisional) return Number.POSITIVE_INFINITY;
     return Math.max(
       threshold.ofSnapshotEntries * this.#options.snapshotEntries,
       threshold.ofSnapshotWork * (estimate.snapshot + newestBytes / BYTES_PER_WORK),

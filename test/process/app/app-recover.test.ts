@@ -1,17 +1,21 @@
 /** The offline commands on the data directory of an application. */
-import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
-import { defineMachine, restoreBackup, startNode, table } from "../../../src/app/index.ts";
+import {
+  defineMachine,
+  type NodeOptions,
+  restoreBackup,
+  startNode,
+  table,
+} from "../../../src/app/index.ts";
 import { type LogFields, silentLogger } from "../../../src/lib/base/logger.ts";
 import { unpack } from "../../support/disk/unpack.ts";
 import { runInProcess } from "../../support/in-process.ts";
-import { machines } from "../../support/ledger-machines.ts";
-import { reservePorts } from "../../support/processes/ports.ts";
-import { unpackReleasedBuild } from "../../support/processes/released-build.ts";
+import { edited, machines } from "../../support/ledger-machines.ts";
+import { reservePort, reservePorts } from "../../support/processes/ports.ts";
 
 const MODULE = fileURLToPath(new URL("../../support/ledger-machines.ts", import.meta.url));
 const common = { machines, logger: silentLogger };
@@ -32,6 +36,29 @@ function unpackInputs(root: string): string {
   return join(root, "application");
 }
 
+/**
+ * Unpacks the data of 0.11.0 with `replication: "inputs"`, which has the same three orders:
+ * - `killed`: a single node, whose log has a check after b, but none after c.
+ * - `migrated`: a single node, whose log has the migration to `MIGRATED` after a snapshot.
+ * - `member`: node 1 of three, whose addresses are `MEMBERS`.
+ */
+function unpackFixture(root: string, name: "killed" | "migrated" | "member"): string {
+  const archive = new URL(`../../fixtures/released/inputs-1/${name}.tar.gz`, import.meta.url);
+  unpack(fileURLToPath(archive), root);
+  return join(root, name);
+}
+
+const MEMBERS = "1=127.0.0.1:27411,2=127.0.0.1:27412,3=127.0.0.1:27413";
+const MIGRATED = defineMachine({
+  version: 2,
+  previous: machines.ledger,
+  state: { orders: table<bigint, string>() },
+  commands: { ignore() {} },
+  migrate({ orders }, { invoices }) {
+    for (const [order, number] of invoices.entries()) orders.set(number, order);
+  },
+});
+
 async function listSequences(directory: string): Promise<string> {
   const { stdout, stderr } = await runInProcess(["seq", "list", "--data-dir", directory]);
   return stdout || stderr;
@@ -51,7 +78,7 @@ test("a single node reports init only if it already has data", async () => {
   expect(await listWarnings(true)).toContain("init-left-on");
 });
 
-test("offline commands read effects without any code, and an earlier release refuses them", async () => {
+test("offline commands read effects without any code", async () => {
   const root = createRoot();
   const directory = join(root, "data");
   {
@@ -68,11 +95,6 @@ test("offline commands read effects without any code, and an earlier release ref
   const { stdout } = await runInProcess(["doctor", "--data-dir", directory]);
   expect(stdout).toContain("1 sequence");
   expect(stdout).not.toContain("not replayed");
-
-  const earlier = [unpackReleasedBuild(createRoot(), "oracle-6"), "export", join(root, "earlier")];
-  expect(
-    spawnSync(process.execPath, [...earlier, "--data-dir", directory], { encoding: "utf8" }),
-  ).toMatchObject({ status: 1, stderr: expect.stringContaining("format 101") });
 });
 
 test("a log of inputs switches in one short run, after which its command can be edited", async () => {
@@ -106,6 +128,49 @@ test("a log of inputs switches in one short run, after which its command can be 
   expect(await runEdited(restored)).toBe(-15n);
 });
 
+test("a killed node's inputs are refused with an edited command, and then open whole", async () => {
+  const directory = unpackFixture(createRoot(), "killed");
+  const readRows = async (options: Pick<NodeOptions<typeof machines>, "machines">) => {
+    await using node = await startNode({ ...common, ...options, directory });
+    return await node.read(({ ledger }) => ledger.invoices.values());
+  };
+  await expect(readRows({ machines: edited })).rejects.toMatchObject({
+    code: "TSO_WRONG_FORMAT",
+    message: expect.stringContaining('replication: "effects"'),
+  });
+  expect(await readRows({ machines })).toEqual([1n, 2n, 3n]);
+  expect(await readRows({ machines: edited })).toEqual([1n, 2n, 3n]);
+});
+
+test("a migration in a log of inputs runs again, and is not needed after the switch", async () => {
+  const directory = unpackFixture(createRoot(), "migrated");
+  const { version, state, commands } = MIGRATED;
+  for (const ledger of [MIGRATED, defineMachine({ version, state, commands })]) {
+    await using node = await startNode({ ...common, machines: { ledger }, directory });
+    expect(await node.read(({ ledger }) => ledger.orders.values())).toEqual(["a", "b", "c"]);
+    await node.waitFor(() => node.status().machines[0]?.canEditCommands);
+  }
+  expect(await listSequences(directory)).toBe("invoices\t1\t4\n");
+});
+
+test("offline commands refuse a replay that differs, unless its module accepts it", async () => {
+  const root = createRoot();
+  const directory = unpackInputs(root);
+  const get = async (name: string, rest: string) => {
+    const path = join(root, name);
+    writeFileSync(path, `export { edited as machines } from ${JSON.stringify(MODULE)};${rest}`);
+    const source = ["--data-dir", directory, "--machines", path];
+    return runInProcess(["tables", "get", "ledger", "invoices", "c", ...source]);
+  };
+  expect(await get("refusing.mts", "")).toMatchObject({
+    code: 1,
+    stdout: "",
+    stderr: expect.stringContaining('replication: "effects"'),
+  });
+  const accepted = await get("accepting.mts", 'export const replication = "effects";');
+  expect(accepted.stdout).toBe('{"key":"c","row":{"$bigint":"-3"}}\n');
+});
+
 test("offline commands replay inputs with the application's code, or refuse the log", async () => {
   const root = createRoot();
   const directory = unpackInputs(root);
@@ -132,50 +197,54 @@ test("offline commands replay inputs with the application's code, or refuse the 
   expect(doctor.stdout).toMatch(/^channels +oracle, ledger\nnot replayed .*ledger/m);
 });
 
-test.each(["effects", "inputs"] as const)(
-  "a log of %s survives the loss of its majority",
-  async (kind) => {
-    const root = createRoot();
-    const peers = (await reservePorts(3)).map((port, at) => `${at + 1}=127.0.0.1:${port}`).join();
-    const start = async (id: number, replication?: typeof kind) => {
-      const node = await startNode({
-        ...common,
-        directory: join(root, `${id}`),
-        id,
-        peers,
-        replication,
-        // The last start has no option, and finds the time that the recoveries have kept.
-        oracle: { reuseConfirmationMs: replication === "effects" ? 100 : 0 },
-      });
-      onTestFinished(() => node.close());
-      return node;
-    };
-    const nodes = await Promise.all([start(1, kind), start(2, kind), start(3, kind)]);
-    for (const order of ["a", "b", "c"]) await nodes[0].machines.ledger.issue({ order });
-    const before = await nodes[0].oracle.getTs();
-    await Promise.all(nodes.map((node) => node.close()));
+test("a cluster survives the loss of its majority", async () => {
+  const root = createRoot();
+  const peers = (await reservePorts(3)).map((port, at) => `${at + 1}=127.0.0.1:${port}`).join();
+  const start = async (id: number, reuseConfirmationMs = 100) => {
+    const directory = join(root, `${id}`);
+    const oracle = { reuseConfirmationMs };
+    const node = await startNode({ ...common, directory, id, peers, oracle });
+    onTestFinished(() => node.close());
+    return node;
+  };
+  const nodes = await Promise.all([start(1), start(2), start(3)]);
+  for (const order of ["a", "b", "c"]) await nodes[0].machines.ledger.issue({ order });
+  const before = await nodes[0].oracle.getTs();
+  await Promise.all(nodes.map((node) => node.close()));
 
-    const recover = (...args: string[]) =>
-      runInProcess(["recover", "--data-dir", join(root, "1"), "--json", ...args]);
-    const module = kind === "inputs" ? ["--machines", MODULE] : [];
-    if (kind === "inputs") expect((await recover("--nothing-is-missing")).code).toBe(2);
-    const recovered = await recover("--nothing-is-missing", ...module);
-    expect(JSON.parse(recovered.stdout)).toMatchObject({ machines: ["ledger"], sequences: 1 });
+  const recover = (...args: string[]) =>
+    runInProcess(["recover", "--data-dir", join(root, "1"), "--json", ...args]);
+  const recovered = await recover("--nothing-is-missing");
+  expect(JSON.parse(recovered.stdout)).toMatchObject({ machines: ["ledger"], sequences: 1 });
 
-    const survivor = await start(1, kind);
-    expect(await survivor.machines.ledger.issue({ order: "b" })).toBe(2n);
-    expect(await survivor.machines.ledger.issue({ order: "d" })).toBe(4n);
-    expect(await survivor.machines.ledger.issue({ order: "e", key: "notes" })).toBe(1n);
-    expect(await survivor.oracle.getTs()).toBeGreaterThan(before);
-    await survivor.close();
+  const survivor = await start(1);
+  expect(await survivor.machines.ledger.issue({ order: "b" })).toBe(2n);
+  expect(await survivor.machines.ledger.issue({ order: "d" })).toBe(4n);
+  expect(await survivor.machines.ledger.issue({ order: "e", key: "notes" })).toBe(1n);
+  expect(await survivor.oracle.getTs()).toBeGreaterThan(before);
+  await survivor.close();
 
-    // A repeated run counts from the values before the first, and includes what was issued since.
-    if (kind === "inputs") expect((await recover("--skip", "10")).code).toBe(2);
-    expect((await recover("--skip", "10", ...module)).code).toBe(0);
-    const raised = await start(1);
-    expect(await raised.machines.ledger.issue({ order: "d" })).toBe(4n);
-    expect(await raised.machines.ledger.issue({ order: "f" })).toBe(14n);
-    expect(await raised.machines.ledger.issue({ order: "g", key: "notes" })).toBe(2n);
-    await expect.poll(() => raised.status().machines[0]?.canEditCommands).toBe(true);
-  },
-);
+  // A repeated run counts from the values before the first, and includes what was issued since.
+  expect((await recover("--skip", "10")).code).toBe(0);
+  // This start has no time of reuse, and finds the one that the recoveries have kept.
+  const raised = await start(1, 0);
+  expect(await raised.machines.ledger.issue({ order: "d" })).toBe(4n);
+  expect(await raised.machines.ledger.issue({ order: "f" })).toBe(14n);
+  expect(await raised.machines.ledger.issue({ order: "g", key: "notes" })).toBe(2n);
+});
+
+test("a member's log of inputs is recovered with the application's code", async () => {
+  const directory = unpackFixture(createRoot(), "member");
+  const recover = (...args: string[]) =>
+    runInProcess(["recover", "--data-dir", directory, "--json", ...args]);
+  expect((await recover("--nothing-is-missing")).code).toBe(2);
+  const recovered = await recover("--nothing-is-missing", "--machines", MODULE);
+  expect(JSON.parse(recovered.stdout)).toMatchObject({ machines: ["ledger"], sequences: 1 });
+  expect((await recover("--skip", "10", "--machines", MODULE)).code).toBe(0);
+
+  const peerListen = `127.0.0.1:${await reservePort()}`;
+  await using node = await startNode({ ...common, directory, id: 1, peers: MEMBERS, peerListen });
+  expect(await node.machines.ledger.issue({ order: "b" })).toBe(2n);
+  expect(await node.machines.ledger.issue({ order: "d" })).toBe(14n);
+  await node.waitFor(() => node.status().machines[0]?.canEditCommands);
+});

@@ -11,7 +11,6 @@ import type { StateMachine } from "../../../src/log.ts";
 import { ACCESS, tokenOf, USERS } from "../../support/access.ts";
 import { unpack } from "../../support/disk/unpack.ts";
 import { expectUsageError, runInProcess } from "../../support/in-process.ts";
-import { machines } from "../../support/ledger-machines.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { COMMAND } from "../../support/processes/server-process.ts";
 
@@ -143,28 +142,8 @@ test("the third 0.1.0 needs --machines for its log, but not for its backup", asy
 
 test("a migration in a log of inputs is not skipped", async () => {
   const path = createRoot();
-  const common = { directory: path("data"), logger: silentLogger, replication: "inputs" } as const;
-  {
-    await using node = await startNode({ ...common, machines, init: true });
-    await node.machines.ledger.issue({ order: "a" });
-    await node.backup(path("backup"));
-  }
-  const list = () => run("list", "--data-dir", path("data"));
-  expect((await list()).stdout).toContain("invoices");
-  {
-    const ledger = defineMachine({
-      version: 2,
-      previous: machines.ledger,
-      state: { other: table<string, number>() },
-      commands: { ignore },
-      migrate: ignore,
-    });
-    await using node = await startNode({ ...common, machines: { ledger } });
-    await expect
-      .poll(() => node.read(({ ledger }) => ledger.other.size), { timeout: 20_000 })
-      .toBe(0);
-  }
-  expectUsageError(await list(), ["migration", "--machines"]);
+  unpack(locate("fixtures/released/inputs-1/migrated.tar.gz"), path(""));
+  expectUsageError(await run("list", "--data-dir", path("migrated")), ["migration", "--machines"]);
 });
 
 test("an unusable source is refused without any output", async () => {

@@ -208,21 +208,13 @@ test("during an outage, only the calls of the first request have an unknown outc
   expect(await add(1)).toBeLessThanOrEqual(3);
 });
 
-test.each([
-  [false, "TSO_NOT_ACTIVE"],
-  [true, "ok"],
-])("with a member down that no node has seen, sessions used before: %s", async (isUsed, code) => {
+test("the first session opens although a member has never been heard from", async () => {
   await using cluster = await TestCluster.start({ machines, expose });
-  const app = cluster.connect();
-  await (isUsed ? app : cluster.node(1)).machines.store.add(1);
-  await app.close();
-  await cluster.states();
-  // The snapshots must remember that there was a session.
-  for (const id of [1, 2]) await cluster.node(id).log.snapshot({ deadlineMs: 10_000 });
+  await cluster.node(1).machines.store.add(1);
   for (const id of cluster.ids) cluster.kill(id);
   for (const id of [1, 2]) cluster.restart(id);
   await cluster.serves();
-  expect(await toCode(cluster.connect().machines.store.add(1))).toBe(code);
+  expect(await cluster.connect().machines.store.add(1)).toBe(2);
 });
 
 test("an application that exposes nothing writes no format that 0.2.0 cannot read", async () => {

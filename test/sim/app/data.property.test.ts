@@ -48,7 +48,7 @@ const FIRST_ROWS = [0, 1, 2.5, 3, 4.5, 5.5, 7, 9, 11].map(
 
 /** `summary` has the number of the last command, and the items as that command left them. */
 const state = {
-  items: table<number, Item>({ indexes: {} }),
+  items: table<number, Item>().indexed({}),
   summary: table<"last", { readonly number: bigint; readonly items: string }>(),
 };
 type Tables = State<typeof state>;

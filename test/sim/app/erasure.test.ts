@@ -180,7 +180,6 @@ test.each([
   [{ eraseWithinDays: "30" }, "from 0.001 to 36500"],
   [{ eraseWithinDays: 0 }, "from 0.001 to 36500"],
   [{ storage: "rocksdb" }, "needs the storage engine wal"],
-  [{ replication: "inputs" }, "replication of effects"],
   [{ archive: { directory: "archive", keepDays: 8 } }, "four times"],
 ])("%j is refused, because the erasure deadline could not be met", (given, message) => {
   const options = { directory: "data", machines: { bank }, eraseWithinDays: 30, ...given };

@@ -30,12 +30,11 @@ property(
         active: fc.record({ version: fc.constantFrom(1, 2), commands }),
         own: release,
         others: fc.array(fc.option(release, { nil: undefined }), { maxLength: 3 }),
-        runsEverywhere: fc.boolean(),
       }),
     ),
-    ({ active, own, others, runsEverywhere }) => {
+    ({ active, own, others }) => {
       const members = [own, ...others].map((versions, id) => ({ id, versions }));
-      const next = planActivation(active, own, members, runsEverywhere);
+      const next = planActivation(active, own, members);
       if (next === undefined) return;
       const reports = members.map(({ versions }) =>
         versions?.find(({ version }) => version === next.version),

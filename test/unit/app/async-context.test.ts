@@ -57,16 +57,12 @@ function createHandWritten(see: (callback: string) => void): StateMachine {
   };
 }
 
-test.each([
-  { nodes: 1, replication: "effects" },
-  { nodes: 3, replication: "effects" },
-  { nodes: 3, replication: "inputs" },
-] as const)("the callbacks of $nodes nodes that replicate $replication", async (options) => {
+test.each([1, 3])("the callbacks of %i nodes", async (nodes) => {
   const { seen, see, logger } = createWitness();
   const { v1, v2 } = createReleases(see);
   const machines = () => ({ m: v1, raw: createHandWritten(see) });
   await using cluster = await request.run("starter", () =>
-    kit.TestCluster.start({ ...options, machines, logger }),
+    kit.TestCluster.start({ nodes, machines, logger }),
   );
   const node = cluster.node(await cluster.serves());
 

@@ -189,32 +189,16 @@ test("a consumer starts on a full state", async () => {
   expect(node.status().memory.stateBytes).toBe(before);
 });
 
-test("nothing is stored until every member is known to read it, and then a member may be down", async () => {
+test("a consumer starts although a member has never been heard from", async () => {
   await using cluster = await start(3);
   await sell(cluster.node(1), 1);
-  const restartWithoutThird = async () => {
-    cluster.kill(3);
-    await cluster.deploy(2, { till });
-    const node = await cluster.deploy(1, { till });
-    const { seen } = record(node, { from: "start" });
-    await cluster.pass(20_000);
-    return { node, seen };
-  };
-  const { node, seen } = await restartWithoutThird();
-  expect(problemsOf(node)).toContain("node 3 must first be started");
-  const claim = hosted(node).callBuiltIn(
-    CURSOR_COMMAND,
-    encodeValue("input", { type: "claim", name: "a" }),
-  );
-  await expect(claim).rejects.toMatchObject({ code: "TSO_NOT_ACTIVE" });
-  expect(listConsumers(hosted(node).machine.state.tables).size).toBe(0);
-  cluster.restart(3);
-  await cluster.pass(5_000);
+  cluster.kill(3);
+  await cluster.deploy(2, { till });
+  const node = await cluster.deploy(1, { till });
+  const { seen } = record(node, { from: "start" });
+  await cluster.pass(20_000);
   expect(seen).toEqual([1]);
-  const later = await restartWithoutThird();
-  await sell(later.node, 1);
-  await cluster.pass(1_000);
-  expect(later.seen).toEqual([2]);
+  expect([...listConsumers(hosted(node).machine.state.tables).keys()]).toHaveLength(1);
 });
 
 test("wrong arguments are refused immediately", async () => {

@@ -1,7 +1,6 @@
-/** Rolling upgrades, and replicas that differ. */
+/** Rolling upgrades of an application's definitions. */
 import { afterEach, expect, test } from "vitest";
-import { defineMachine, type Machines, table } from "../../../src/app/index.ts";
-import { type LogFields, silentLogger } from "../../../src/lib/base/logger.ts";
+import { command, defineMachine, type Machines } from "../../../src/app/index.ts";
 import { TestCluster, type TestClusterOptions } from "../../../src/testing/index.ts";
 import { v1, v1b, v2, v2Parts } from "../../support/ledger-releases.ts";
 
@@ -43,17 +42,6 @@ test("a member that is down and has not reported delays an activation", async ()
     code: "TSO_NOT_ACTIVE",
   });
   expect(node.status().machines).toMatchObject([{ version: 1, waitingFor: [3] }]);
-});
-
-test("in a log of inputs, an unused command is withdrawn after a rollback", async () => {
-  const cluster = await start({ replication: "inputs", machines: { ledger: v1b } });
-  await cluster.node(1).machines.ledger.issue({ id: 1 });
-  await cluster.deploy(3, { ledger: v1 });
-  await cluster.pass(5_000);
-  await expect(cluster.node(1).machines.ledger.reissue({ id: 2 })).rejects.toMatchObject({
-    code: "TSO_NOT_ACTIVE",
-  });
-  expect(await cluster.node(3).machines.ledger.issue({ id: 3 })).toBe(2n);
 });
 
 test("a new machine is refused until no member lacks it", async () => {
@@ -193,106 +181,11 @@ test("a table that a version deleted is empty when a later release declares it a
   expect(await node.read(({ ledger }) => ledger.records.size)).toBe(0);
 });
 
-const storing = (value: () => number, returns = false) => ({
-  notes: defineMachine({
-    state: { notes: table<number, number>() },
-    commands: { add: ({ notes }) => (returns ? value() : notes.set(notes.size, value())) },
-  }),
-});
-
-test.each([
-  ["stores Math.random()", () => Math.random(), false],
-  ["returns Math.random()", () => Math.random(), true],
-])(
-  "a command that %s is reported by every node within 10 s, and none stops",
-  async (_, value, returns) => {
-    const { logger, events } = recordErrors();
-    const cluster = await start({
-      replication: "inputs",
-      machines: storing(value, returns),
-      logger,
-    });
-    await cluster.node(1).machines.notes.add();
-    await cluster.pass(10_000);
-    expect(cluster.ids.map((id) => cluster.node(id).status().machines[0]?.differsFrom)).toEqual([
-      [2, 3],
-      [1, 3],
-      [1, 2],
-    ]);
-    expect(events).toContainEqual(
-      expect.objectContaining({ event: "replicas-differ", machine: "notes" }),
-    );
-  },
-);
-
-test("a node whose command was edited stops, because the majority agree with each other", async () => {
-  const cluster = await start({ replication: "inputs", machines: storing(() => 1) });
-  await cluster.node(1).machines.notes.add();
-  await cluster.pass(3_000);
-  await cluster.deploy(
-    2,
-    storing(() => 2),
-  );
-  await cluster.pass(10_000);
-  expect(cluster.ids.filter((id) => cluster.isRunning(id))).toEqual([1, 3]);
-  expect(cluster.faults.splice(0)).toEqual([
-    expect.stringMatching(/node 2 .*machine notes .*slots \d+ to \d+/),
-  ]);
-});
-
-const numbering = (refusesFree: boolean) => ({
-  ledger: defineMachine({
-    state: {},
-    commands: {
-      issue: (_, cents: number, tx) =>
-        refusesFree && cents === 0 ? tx.refuse("free") : tx.nextNumber("n"),
-    },
-  }),
-});
-
-test.each([1, 3])(
-  "%i nodes do not start with an edited command that would repeat a number",
-  async (nodes) => {
-    const cluster = await start({ replication: "inputs", machines: numbering(false), nodes });
-    for (const cents of [5, 0, 5]) await cluster.node(1).machines.ledger.issue(cents);
-    // A single node appends the check when it closes, and a cluster within a second.
-    await (nodes === 1 ? cluster.node(1).close() : cluster.pass(2_500));
-    for (const id of cluster.ids) cluster.kill(id);
-    for (const id of cluster.ids) await cluster.deploy(id, numbering(true)).catch(() => undefined);
-    await cluster.pass(10_000);
-    expect(cluster.faults.splice(0)).toEqual(
-      cluster.ids.map(() => expect.stringContaining("allocated other numbers")),
-    );
-    for (const id of cluster.ids) await cluster.deploy(id, numbering(false));
-    expect(await cluster.node(1).machines.ledger.issue(5)).toBe(3n);
-  },
-);
-
-test("a single node reports a replay that produces other rows, and keeps running", async () => {
-  const { logger, events } = recordErrors();
-  const cluster = await start({
-    replication: "inputs",
-    machines: storing(() => Math.random()),
-    nodes: 1,
-    logger,
-  });
-  await cluster.node(1).machines.notes.add();
-  await cluster.node(1).close();
-  const node = await cluster.deploy(
-    1,
-    storing(() => Math.random()),
-  );
-  await cluster.pass(5_000);
-  expect(events.filter(({ event }) => event === "replay-differs")).toHaveLength(1);
-  await node.machines.notes.add();
-});
-
 test("a command that a new version takes over unchanged keeps its schema", async () => {
   const never = { "~standard": { validate: () => ({ issues: [{ message: "no" }] }) } };
   const previous = defineMachine({
     state: {},
-    commands: { run: (_, n: number) => n },
-    inputs: { run: never },
+    commands: { run: command(never, () => 1) },
   });
   const next = defineMachine({
     version: 2,
@@ -304,28 +197,4 @@ test("a command that a new version takes over unchanged keeps its schema", async
   await expect(cluster.node(1).machines.next.run(1)).rejects.toMatchObject({
     code: "TSO_INVALID_ARGUMENT",
   });
-});
-
-function recordErrors() {
-  const events: LogFields[] = [];
-  return { events, logger: { ...silentLogger, error: (fields: LogFields) => events.push(fields) } };
-}
-
-test("a command that stores Date.now() is reported once two replicas have read different times", async () => {
-  const cluster = await start({ replication: "inputs", machines: storing(() => Date.now()) });
-  const node = cluster.node(1);
-  // If two replicas read the same time, the third is outvoted, and stops with a fault.
-  const listReports = () => [
-    ...cluster.faults,
-    ...cluster.ids.flatMap((id) =>
-      cluster.isRunning(id) ? cluster.node(id).status().problems : [],
-    ),
-  ];
-  await cluster.until("the difference is reported", async () => {
-    await node.machines.notes.add().catch(() => undefined);
-    return listReports().length > 0;
-  });
-  const report = /machine notes on node \d differs from node \d.*not deterministic/;
-  expect(listReports()).toContainEqual(expect.stringMatching(report));
-  for (const fault of cluster.faults.splice(0)) expect(fault).toMatch(report);
 });

@@ -6,6 +6,7 @@ import { addRecord, findRename } from "../../../src/machine/declared-tables.ts";
 import { Definition } from "../../../src/machine/definition.ts";
 import { Rows } from "../../../src/machine/tables/rows.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
+import { startOnInputs } from "../../support/app/input-log.ts";
 import { expectExit } from "../../support/exits.ts";
 import { createShop, type Shop } from "../../support/shop-releases.ts";
 
@@ -156,14 +157,14 @@ describe("a release that loses a table with rows and adds another", () => {
 
   test("is only suspected in data without a record of its tables", async () => {
     // A log of inputs has no record either. Snapshots replace the call, which would run again.
-    await using cluster = await startShop(1, { replication: "inputs" });
+    await using cluster = await startOnInputs({ machines: { shop: receipts }, nodes: 1 });
+    await cluster.inputs.call("shop", "buy", { order: "order-1" });
     const { log, oracle } = cluster.node(1);
     for (let count = 0; count < 3; count++) {
       await cluster.pass(1_500);
       await oracle.getSeq("other");
       await log.snapshot({ deadlineMs: 10_000, signal: undefined });
     }
-    cluster.setReplication(1, undefined);
     await rollOut(cluster, sales);
     expect(cluster.node(1).status().problems).toContainEqual(expect.stringMatching(REMEDIES));
   });

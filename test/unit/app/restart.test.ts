@@ -146,17 +146,3 @@ test.each(["deadline", "kill"])(
     expect(cluster.faults).toEqual([]);
   },
 );
-
-test("restoring an edited command repairs a replay of inputs, even after close()", async () => {
-  await using cluster = await TestCluster.start({ ...alone, replication: "inputs" });
-  await fill(cluster.node(1), 10, 500);
-  await cluster.pass(1_500);
-  cluster.setReplication(1, undefined);
-  const edited = await cluster.deploy(1, { store: storing("new") });
-  await cluster.pass(2_000);
-  expect(edited.status().problems).toEqual([expect.stringContaining("is postponed")]);
-  await edited.close();
-  const node = await cluster.deploy(1, { store });
-  expect(await node.read(({ store }) => store.rows.get(0))).toEqual({ value: "old" });
-  expect(node.status().problems).toEqual([]);
-});

@@ -22,6 +22,7 @@ import type { StateMachine } from "../../../src/log.ts";
 import { takeBlocks } from "../../../src/oracle/blocks.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
+import { startOnInputs } from "../../support/app/input-log.ts";
 import { expectExit } from "../../support/exits.ts";
 
 const orders = table<string, { number: bigint }>();
@@ -159,12 +160,8 @@ describe("a release is refused", () => {
   });
 
   test("if it retires a machine with logged inputs", async () => {
-    await using cluster = await TestCluster.start({
-      machines: both,
-      nodes: 1,
-      replication: "inputs",
-    });
-    await cluster.node(1).machines.trial.buy("a");
+    await using cluster = await startOnInputs({ machines: both, nodes: 1 });
+    await cluster.inputs.call("trial", "buy", "a");
     await expectRefusal(cluster, cluster.deploy(1, { shop }, RETIRED), /cannot be retired yet/);
     expect(await (await cluster.deploy(1, both)).machines.shop.buy("b")).toBe(2n);
   });

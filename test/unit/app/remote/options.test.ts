@@ -28,7 +28,6 @@ test.each<[object, string]>([
   [{ expose: { ledger: ["toString"] } }, "toString"],
   [{ expose: { ledger: ["#revert"] } }, "#revert"],
   [{ expose, allowUnauthenticatedCalls: "false" }, "must be a boolean"],
-  [{ expose, replication: "inputs" }, "inputs"],
   [{ expose }, "needs a port"],
 ])("startNode refuses %j, and creates nothing", async (options, expected) => {
   const directory = join(tmpdir(), `tsoracle-refused-${crypto.randomUUID()}`);

@@ -127,6 +127,8 @@ describe("every option that the entrypoint passes", () => {
     }
     expectRefusal({ TSORACLE_CONFIG: at("missing") }, ["TSORACLE_CONFIG", at("missing")]);
     expectRefusal({ TSORACLE_CONFIG: create("broken", "{") }, [at("broken"), "JSON"]);
+    const latin1 = create("latin1", Buffer.from('{"state-dir":"größe"}', "latin1"));
+    expectRefusal({ TSORACLE_CONFIG: latin1 }, [latin1, "utf-8"]);
   });
 });
 

@@ -4,6 +4,7 @@
  */
 import { deepStrictEqual } from "node:assert";
 import { createHash } from "node:crypto";
+import { decodeText } from "../src/lib/base/encoding/text-file.ts";
 import { OracleError } from "../src/lib/base/errors.ts";
 import { type AccessFile, type AccessRules, parseAccess } from "../src/server/access/rules.ts";
 import { main } from "./harness.ts";
@@ -37,7 +38,7 @@ await main({
   run: (bytes) => {
     const rules = parse(bytes);
     if (rules === undefined) return;
-    const file: AccessFile = JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
+    const file: AccessFile = JSON.parse(decodeText("the file", bytes));
     deepStrictEqual(rules.users, Object.keys(file));
     for (const [name, { admin = false, certificates = [] }] of Object.entries(file)) {
       for (const certificate of certificates) {

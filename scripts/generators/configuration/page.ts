@@ -35,6 +35,9 @@ An unknown file key is an error, and an unknown \`TSORACLE_\` variable causes a 
 In the file and the environment, a switch is \`true\` or \`false\`, and a list is one string with
 commas. Durations are integers with a unit, such as \`250ms\` or \`30d\`.
 
+Save the configuration file, and every other text file that tsoracle reads, as UTF-8 or as UTF-16 with a byte
+order mark. A file in another encoding, such as Latin-1, is refused.
+
 The flags \`--state-dir\` and \`--data-dir\` are interchangeable, but their variables and file keys are
 not. \`serve file\` and \`init\` read only \`TSORACLE_STATE_DIR\`, \`seq list\` reads neither variable, and
 other commands read only \`TSORACLE_DATA_DIR\`.

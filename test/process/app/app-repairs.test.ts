@@ -87,7 +87,7 @@ test("a file is read as editors and shells save it, or is refused with the cause
   }
   for (const [contents, cause] of [
     ["", "is empty"],
-    [Buffer.from(JSON.stringify(Y), "latin1"), "invalid UTF-8"],
+    [Buffer.from(JSON.stringify(Y), "latin1"), "not valid UTF-8"],
     [`${JSON.stringify(X)}\n{"row":9007199254740993}`, "line 2 of fix.json"],
     ["{}\n{}\n{},\n{}", "line 3 of fix.json"],
     ["{}\n{}\n\n}\n{}", "line 4 of fix.json"],

@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import { U64_MAX } from "../../../src/lib/base/encoding/u64.ts";
 import { claimLine, incompleteLine, sequenceLine } from "../../../src/recovery/lists/lines.ts";
 import { readSequenceLines } from "../../../src/recovery/lists/reader.ts";
+import { UNREADABLE } from "../../support/encodings.ts";
 import { property } from "../../support/property.ts";
 
 const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
@@ -175,7 +176,6 @@ test.each<readonly [string, string | Uint8Array, RegExp]>([
     /^FILE line 2: "\\d" in the key is not a valid escape \(\\t, \\n/,
   ],
   ["a backslash at the end", "a\\\t1\n", /^FILE line 1: "\\" in the key is not a valid escape/],
-  ["Latin-1", Buffer.from("a\t1\nmünchen\t1\n", "latin1"), /^FILE line 2: invalid UTF-8/],
   [
     "UTF-16 without a byte order mark",
     Buffer.from("a\t1\n", "utf16le"),
@@ -183,4 +183,14 @@ test.each<readonly [string, string | Uint8Array, RegExp]>([
   ],
 ])("%s is refused, with the line and the cause", (_, file, message) => {
   expect(refusal(file)).toMatch(message);
+});
+
+test.each(UNREADABLE)("a list in %s is refused with the remedy", (_, encode) => {
+  expect(refusal(encode("a\t1\nmünchen\t1\n"))).toMatch(/^FILE .*: save .* as UTF-8$/);
+});
+
+test.each(UNREADABLE.slice(1))("a list in %s is refused even if it is ASCII", (_, encode) => {
+  for (const text of ["a\t1", "a,1\r\n", "key;next\na;1\n"]) {
+    expect(refusal(encode(text))).toMatch(/^FILE /);
+  }
 });

@@ -19,6 +19,7 @@ import { type ClientTls, clientSecurity } from "../../../../src/lib/net/tls.ts";
 import { grpcTransport } from "../../../../src/paxos/transport/grpc.ts";
 import { registerMetrics, serveMonitoring } from "../../../../src/server/monitoring/index.ts";
 import { OracleServer, type TlsOptions } from "../../../../src/server/server.ts";
+import { toUtf16 } from "../../../support/encodings.ts";
 import { runInProcess } from "../../../support/in-process.ts";
 import { until } from "../../../support/until.ts";
 import { bundle, issue, pair } from "../../../support/wire/certificates.ts";
@@ -265,7 +266,7 @@ test("a CA that expires soon is a metric, a finding of status and a warning on t
       "--timeout",
       "60s",
       "--client-tls-ca",
-      write("ca", root.cert),
+      write("ca", toUtf16(root.cert)),
     ],
     ...["--client-tls-cert", write("cert", node.cert), "--client-tls-key", write("key", node.key)],
   ]);

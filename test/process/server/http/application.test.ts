@@ -92,6 +92,10 @@ describe("a stock gRPC client", () => {
     expect(await grpc({ name: "total" }, reader.token)).toEqual({ result: `${before + 1}` });
   });
 
+  test("may send the byte order mark of a file", async () => {
+    expect(await grpc({ name: "add", input: `\ufeff${TAGGED}` })).toEqual({ result: ECHO });
+  });
+
   test("receives a refusal in trailers that fit", async () => {
     expect(await grpc({ name: "decline", input: "1" })).toEqual({
       status: "FAILED_PRECONDITION",

@@ -122,6 +122,7 @@ describe("a CA file", () => {
     ["trailing spaces", both.replaceAll("\n", " \t\n")],
     ["byte order marks", `\ufeff${first}\ufeff${second}`],
     ["comments", `# Zürich\n${first}\nsubject=CN = next\n----\n${second}# end`],
+    ["a comment in Latin-1", Buffer.from(`# Zürich\n${both}`, "latin1")],
     ["a marker in a comment", `Copy from -----BEGIN CERTIFICATE----- onwards\n${both}`],
     ["a certificate that is commented out", first.replaceAll(/^(?=.)/gm, "# ") + second],
     ["a private key", first + root.key + second],
@@ -140,12 +141,20 @@ describe("a CA file", () => {
     ["a truncated certificate", first + second.slice(0, 200)],
     ["a certificate on one line", first + second.replaceAll("\n", " ")],
     ["a byte order mark after an empty line", `${first}\n\ufeff${second}`],
-    ["appended DER", Buffer.concat([root.cert, der])],
-    ["appended UTF-16", Buffer.concat([root.cert, Buffer.from(second, "utf16le")])],
   ])("with %s loads in part, and is refused as a renewal", async (_, ca) => {
     expect(await listTrusted(ca)).toEqual(["CN=root"]);
     loadTls({ ca }, SERVER);
     expect(() => loadRenewal({ ca }, SERVER)).toThrow(/CA contains \d certificates.* only 1/);
+  });
+
+  test.each([
+    ["DER", der],
+    ["UTF-16", Buffer.from(second, "utf16le")],
+  ])("with appended %s loads in part, and is refused as a renewal", async (name, appended) => {
+    const ca = Buffer.concat([root.cert, appended]);
+    expect(await listTrusted(ca)).toEqual(["CN=root"]);
+    loadTls({ ca }, SERVER);
+    expect(() => loadRenewal({ ca }, SERVER)).toThrow(new RegExp(`CA contains data.*${name}`));
   });
 
   test.each<[string, Pem]>([

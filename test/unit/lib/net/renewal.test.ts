@@ -1,6 +1,7 @@
 import { X509Certificate } from "node:crypto";
 import { expect, test } from "vitest";
 import { expiryWarning } from "../../../../src/lib/net/renewal.ts";
+import { toUtf16 } from "../../../support/encodings.ts";
 import { readPem } from "../../../support/tls-fixtures.ts";
 
 const DAY_MS = 86_400_000;
@@ -15,4 +16,8 @@ test.each([
   [-1, `node.pem has expired: ${validTo}`],
 ])("the warning is correct %s days before a certificate expires", (days, warning) => {
   expect(expiryWarning("node.pem", cert, Date.parse(validTo) - days * DAY_MS)).toBe(warning);
+});
+
+test("a file in UTF-16 also causes the warning", () => {
+  expect(expiryWarning("node.pem", toUtf16(cert), Date.parse(validTo))).toContain("has expired");
 });

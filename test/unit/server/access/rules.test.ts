@@ -4,6 +4,7 @@ import { OracleError } from "../../../../src/lib/base/errors.ts";
 import { readCertificate } from "../../../../src/lib/grpc/remote.ts";
 import { parseJson } from "../../../../src/server/access/json.ts";
 import { createToken, parseAccess } from "../../../../src/server/access/rules.ts";
+import { READABLE, UNREADABLE } from "../../../support/encodings.ts";
 import { property } from "../../../support/property.ts";
 
 const { token, hash } = createToken();
@@ -90,13 +91,19 @@ property(
   ),
 );
 
-test("a byte order mark is accepted in UTF-8, and UTF-16 is rejected", () => {
-  const text = `\ufeff{"constructor": {"tokens": ["${hash}"]}}`;
-  for (const file of [text, Buffer.from(text)]) {
-    expect(parseAccess(file).findByToken(token)?.name).toBe("constructor");
-  }
-  expect(parseAccess(text).findByName("toString")).toBeUndefined();
-  expect(problemOf(Buffer.from(text, "utf16le"))).toContain("UTF-8");
+test.each(READABLE)("a file in %s is read", (_, encode) => {
+  const rules = parseAccess(encode(`{"constructor": {"tokens": ["${hash}"]}}\r\n`));
+  expect(rules.findByToken(token)?.name).toBe("constructor");
+  expect(rules.findByName("toString")).toBeUndefined();
+});
+
+test.each(UNREADABLE)("a file in %s is refused", (_, encode) => {
+  expect(problemOf(encode('{"a": {"certificates": ["Zoë"]}}'))).toContain("save it as UTF-8");
+});
+
+test("a string may start with its file's mark, but must be well formed", () => {
+  expect(parseAccess(`\ufeff{"a": {"tokens": ["${hash}"]}}`).users).toEqual(["a"]);
+  expect(problemOf('{"a": {"certificates": ["\ud800"]}}')).toContain("surrogate");
 });
 
 property(

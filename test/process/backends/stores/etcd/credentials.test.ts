@@ -5,10 +5,11 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import { OracleClient } from "../../../../../src/client/index.ts";
+import { toUtf16 } from "../../../../support/encodings.ts";
 import { EtcdCluster } from "../../../../support/etcd/etcd-cluster.ts";
 import { reservePorts } from "../../../../support/processes/ports.ts";
 import { Processes } from "../../../../support/processes/server-process.ts";
-import { locatePem } from "../../../../support/tls-fixtures.ts";
+import { locatePem, readPem } from "../../../../support/tls-fixtures.ts";
 import { isMissing } from "../../../../support/tools.ts";
 
 const processes = new Processes();
@@ -40,7 +41,7 @@ test.skipIf(isMissing("etcd", "etcdctl"))(
     const directory = processes.directory();
     const file = (name: string): string => join(directory, name);
     const install = (name: string): void => {
-      copyFileSync(locatePem(`${name}.pem`), file("cert"));
+      writeFileSync(file("cert"), toUtf16(readPem(`${name}.pem`)));
       copyFileSync(locatePem(`${name}.key`), file("key"));
     };
     install("nodes/expired");

@@ -18,6 +18,7 @@ import {
 import type { PostgresAccess } from "../../../../../src/backends/stores/postgres/options.ts";
 import { Prepared } from "../../../../../src/backends/stores/postgres/prepared.ts";
 import { type Logger, silentLogger } from "../../../../../src/lib/base/logger.ts";
+import { READABLE, toUtf16 } from "../../../../support/encodings.ts";
 import {
   requestBinaryResults,
   setGlobalParsers,
@@ -145,7 +146,7 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("PostgreSQL", () => {
 
       await set("ssl_cert_file", "elsewhere.crt");
       await set("ssl_key_file", "elsewhere.key");
-      copyFileSync(locatePem("nodes/authority.pem"), ca);
+      writeFileSync(ca, toUtf16(readPem("nodes/authority.pem")));
       connections.failOver();
       expect(await isEncrypted(connections)).toBe(true);
       const strict = connect(`${server.url}?sslmode=verify-full&sslrootcert=${ca}`);
@@ -254,6 +255,23 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("PostgreSQL", () => {
       await expect(login()).rejects.toMatchObject(permanent("chmod 600"));
       chmodSync(file, 0o600);
       expect(await login()).toBe("ann");
+    });
+
+    const line = `*:*:*:ann:${PASSWORD.replace(/[:\\]/g, "\\$&")}\r\n`;
+    const loginWith = (contents: Uint8Array): Promise<unknown> => {
+      const file = join(home, "saved.pgpass");
+      writeFileSync(file, contents, { mode: 0o600 });
+      return ask(connect(`${urlOf([server], { user: "ann" })}?passfile=${file}`), "select user");
+    };
+
+    test.each(READABLE)("comes from the first line of a file in %s", async (_, encode) => {
+      expect(await loginWith(encode(line))).toBe("ann");
+    });
+
+    test("is not taken from a file in Latin-1, and is not quoted", async () => {
+      const error = await loginWith(Buffer.from(line, "latin1")).catch((cause: unknown) => cause);
+      expect(error).toMatchObject(permanent("saved.pgpass is not valid UTF-8"));
+      expect(inspect(error)).not.toContain("s3cret");
     });
   });
 

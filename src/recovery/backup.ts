@@ -112,7 +112,8 @@ async function readLiveState(copyState: CopyState, reporter: Reporter): Promise<
       progress.update(part, Math.max(part, parts));
       const requestedAt = performance.now();
       answer = await fetchPart(copyState, copy, part);
-      // Servers of earlier releases silently truncate a copy if they stall for `KEPT_MS`.
+      // An old server silently truncates a copy if it stalls for `KEPT_MS`. The check is needed for
+      // the backup that precedes its upgrade.
       if (answer.isLast && performance.now() - requestedAt >= KEPT_MS) {
         throw new CopyLost(
           EXIT.notApplied,

@@ -746,7 +746,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/drivers/file-base.test.ts"],
   },
   {
-    name: "sessions: an upgraded cluster turns claims on",
+    name: "sessions: the take-over of an existing state turns claims on",
     edits: [
       {
         file: "src/server/leader/take-over.ts",

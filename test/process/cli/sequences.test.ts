@@ -4,6 +4,8 @@ import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { OracleClient } from "../../../src/client/index.ts";
 import { epoch } from "../../../src/lib/base/epoch.ts";
+import { exportBytes } from "../../../src/oracle/portable.ts";
+import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { addressOf, granted, serve as serveHere } from "../../support/oracle/served.ts";
 import { OracleCluster } from "../../support/processes/oracle-cluster.ts";
@@ -40,6 +42,18 @@ async function listOf(endpoints: string | readonly string[]): Promise<string> {
   expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
   return stdout;
 }
+
+test("a running server imports an export with a higher epoch, and its sequences stay fixed", async () => {
+  const tables = new OracleTables();
+  tables.change({ type: "fence", fence: epoch(9n) });
+  tables.change({ type: "sequence", key: "invoices", first: 1n, next: 42n });
+  const file = join(processes.directory(), "export");
+  writeFileSync(file, Buffer.concat([...exportBytes(tables, 0)]));
+  const { address } = await serve();
+  expect(await runInProcess(["import", file, "--endpoints", address])).toMatchObject({ code: 0 });
+  expect(await seq(["init", "invoices", "--first", "1"], address)).toMatchObject({ code: 3 });
+  expect(await seq(["next", "invoices"], address)).toMatchObject({ stdout: "42\n" });
+});
 
 describe("a file of sequences", () => {
   test("moves them to another server, once, whatever they grant there", async () => {

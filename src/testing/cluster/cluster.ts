@@ -23,7 +23,7 @@ import type { CatchUpTraffic } from "./safety/traffic.ts";
 import { type ClusterSettings, diskOf } from "./settings.ts";
 import type { RestorableMachine, SnapshotStep } from "./snapshots.ts";
 import { TraceHash } from "./trace/hash.ts";
-import type { MessageFate, Trace } from "./trace/trace.ts";
+import type { MessageFate, TraceListener } from "./trace/trace.ts";
 import { Tracer } from "./trace/tracer.ts";
 
 export interface SimulatedNode {
@@ -110,7 +110,7 @@ export class Cluster {
     settings: ClusterSettings,
     seed: number,
     observers: readonly ClusterObserver[],
-    trace: Trace | undefined,
+    trace: TraceListener | undefined,
   ) {
     const prng = createPrng(seed ^ 0x5eed);
     this.settings = settings;

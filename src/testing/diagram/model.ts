@@ -5,7 +5,7 @@
  */
 import { unreachable } from "../../lib/base/invariant.ts";
 import { formatBallot } from "../../paxos/core/model/ballot.ts";
-import type { TracedImage, TracedRole, TracedState, TraceEvent } from "../cluster/trace/trace.ts";
+import type { TracedEvent, TracedImage, TracedRole, TracedState } from "../cluster/trace/trace.ts";
 import { traceWords } from "./trace-text.ts";
 
 /** The processes of a node, or an impostor that uses its id: a second process on another disk. */
@@ -19,7 +19,7 @@ export interface DiagramEvent {
   readonly at: number;
   /** Index in `lanes`; -1 for an event that concerns no single node. */
   readonly lane: number;
-  readonly type: TraceEvent["type"];
+  readonly type: TracedEvent["type"];
   /** The group by which events are filtered: the type of a message, or a group of other events. */
   readonly kind: string;
   readonly what: string;
@@ -86,7 +86,7 @@ export interface DiagramData {
   readonly violation?: number;
 }
 
-export function diagramOf(events: readonly TraceEvent[], title: string): DiagramData {
+export function diagramOf(events: readonly TracedEvent[], title: string): DiagramData {
   const builder = new DiagramBuilder(collectLanes(events), events[0]?.number === 1);
   for (const event of events) builder.add(event);
   const { lanes, states, drawn, messages, writes, spans, violation } = builder;
@@ -106,7 +106,7 @@ export function diagramOf(events: readonly TraceEvent[], title: string): Diagram
 }
 
 /** Lists the lanes ordered by node, with each node before its impostor. */
-function collectLanes(events: readonly TraceEvent[]): readonly Lane[] {
+function collectLanes(events: readonly TracedEvent[]): readonly Lane[] {
   const lanes = new Map<string, Lane>();
   const add = (node: number, impostor: boolean): void => {
     const name = nameOf(node, impostor);
@@ -143,7 +143,7 @@ class DiagramBuilder {
     this.spans = this.#roles.map((role, lane) => ({ lane, from: -1, role }));
   }
 
-  add(event: TraceEvent): void {
+  add(event: TracedEvent): void {
     const index = this.drawn.length;
     const lane = event.node === undefined ? -1 : this.#laneOf(event.node, event.impostor);
     const { what, details } = traceWords(event);
@@ -186,7 +186,7 @@ class DiagramBuilder {
   }
 
   #addSpan(
-    event: TraceEvent,
+    event: TracedEvent,
     lane: number,
     index: number,
   ): Pick<DiagramEvent, "message" | "write" | "arrival" | "slot"> {
@@ -222,7 +222,7 @@ class DiagramBuilder {
   }
 
   #addArrival(
-    { message, from, body }: Extract<TraceEvent, { readonly type: "received" }>,
+    { message, from, body }: Extract<TracedEvent, { readonly type: "received" }>,
     lane: number,
     index: number,
   ): number {
@@ -247,7 +247,7 @@ class DiagramBuilder {
   }
 
   #endWrite(
-    { write, how, durable }: Extract<TraceEvent, { readonly type: "write-ended" }>,
+    { write, how, durable }: Extract<TracedEvent, { readonly type: "write-ended" }>,
     lane: number,
     index: number,
   ): number {
@@ -258,7 +258,7 @@ class DiagramBuilder {
   }
 }
 
-function kindOf(event: TraceEvent): string {
+function kindOf(event: TracedEvent): string {
   switch (event.type) {
     case "sent":
     case "received":

@@ -7,7 +7,7 @@ import { types } from "node:util";
 import { isBytes } from "../../lib/base/encoding/bytes.ts";
 import { unreachable } from "../../lib/base/invariant.ts";
 import { formatBallot } from "../../paxos/core/model/ballot.ts";
-import type { TraceEvent } from "../cluster/trace/trace.ts";
+import type { TracedEvent } from "../cluster/trace/trace.ts";
 
 export interface TraceWords {
   readonly what: string;
@@ -18,12 +18,12 @@ export interface TraceWords {
   readonly details?: unknown;
 }
 
-export function traceWords(event: TraceEvent): TraceWords {
+export function traceWords(event: TracedEvent): TraceWords {
   const [what, details] = describeEvent(event);
   return details === undefined ? { what } : { what, details: abbreviate(details) };
 }
 
-function describeEvent(event: TraceEvent): readonly [what: string, details?: unknown] {
+function describeEvent(event: TracedEvent): readonly [what: string, details?: unknown] {
   switch (event.type) {
     case "start":
     case "crash":

@@ -1,9 +1,11 @@
 /** A network for `NodeWorld` on which the test decides the fate of every frame of every lane. */
+
 import { joined } from "../../../src/lib/base/encoding/pieces.ts";
 import type { PeerTimers } from "../../../src/lib/platform/timers.ts";
 import { resolvePeerTransportOptions } from "../../../src/paxos/transport/options.ts";
 import { StreamTransport } from "../../../src/paxos/transport/stream-transport.ts";
 import type { Lane, OpenTransport } from "../../../src/paxos/transport/transport.ts";
+import { defineTransport } from "../../../src/paxos/transport/transport.ts";
 import type { PeerStream, StreamHandler } from "../../../src/paxos/transport/wire.ts";
 import { Pipe, type SharedLinks } from "./shared-links.ts";
 
@@ -56,7 +58,7 @@ export class LaneNetwork {
 
   /** The transport of the node whose address is `node-ID:7000`. */
   transport(id: number): OpenTransport {
-    return async (identity, receiver, defaults) => {
+    return defineTransport(async (identity, receiver, defaults) => {
       const transport = new StreamTransport({
         claim: identity,
         receiver,
@@ -73,7 +75,7 @@ export class LaneNetwork {
       this.#transports.set(id, transport);
       this.#killed.delete(id);
       return transport;
-    };
+    });
   }
 
   /** Resets the connections of a node, and refuses new ones until it starts again. */

@@ -1,14 +1,16 @@
 /** Builds traces by hand, for tests of the code that formats them. */
+
 import { type NodeId, slot } from "../../../src/lib/base/ids.ts";
+import { OPAQUE } from "../../../src/lib/base/opaque.ts";
 import type { Ballot } from "../../../src/paxos/core/model/ballot.ts";
 import type { PersistBatch } from "../../../src/paxos/core/model/image.ts";
 import type { PaxosMessage } from "../../../src/paxos/core/model/messages.ts";
 import { genesisOf } from "../../../src/paxos/forming/genesis.ts";
 import type {
+  TracedEvent,
   TracedHappening,
   TracedRole,
   TracedState,
-  TraceEvent,
 } from "../../../src/testing/cluster/trace/trace.ts";
 
 export const BALLOT: Ballot = { round: 3, prio: 0, node: 1 as NodeId };
@@ -48,7 +50,7 @@ export function batch(seq: number): PersistBatch {
 
 /** Numbers its events and adds the state of their node, as a run does. */
 export class HandMadeTrace {
-  readonly events: TraceEvent[] = [];
+  readonly events: TracedEvent[] = [];
   readonly #states = new Map<NodeId, TracedState>();
   #atUs = 0;
 
@@ -82,6 +84,7 @@ export class HandMadeTrace {
       impostor: false,
     };
     this.events.push({
+      [OPAQUE]: "TraceEvent",
       ...place,
       state: id === undefined ? undefined : this.#states.get(node(id)),
       ...happening,

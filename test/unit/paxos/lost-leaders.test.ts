@@ -1,7 +1,9 @@
 /** Leaders that die: the others notice it, and do not wait for an election timeout (rule E6). */
+
 import { afterEach, expect, test } from "vitest";
 import { createPrng, prngFrom } from "../../../src/lib/base/prng.ts";
 import { type Resolvers, withResolvers } from "../../../src/lib/base/resolvers.ts";
+import { defineTransport } from "../../../src/paxos/transport/transport.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 
@@ -54,11 +56,12 @@ test("a restarted node that is still applying a long log lets another one lead (
   // Node 2 is not told of the leader's death and draws long delays, so node 3 would be first.
   await world.start(2, {
     random: prngFrom(() => 0.99),
-    transport: (identity, receiver) =>
+    transport: defineTransport((identity, receiver) =>
       world.network.transport("node-2:7000")(identity, {
         ...receiver,
         onConnectionLost: () => undefined,
       }),
+    ),
   });
   await world.start(3);
   await world.apply("one");
@@ -70,10 +73,10 @@ test("a restarted node that is still applying a long log lets another one lead (
   await world.running(3).node.close();
   await world.start(3, {
     random: prngFrom(() => 0),
-    transport: (identity, receiver) => {
+    transport: defineTransport((identity, receiver) => {
       reads = withResolvers(); // the log is open by now, and its entries are read again to be applied
       return world.network.transport("node-3:7000")(identity, receiver);
-    },
+    }),
   });
   await world.pass(1_000);
   world.lines.length = 0;

@@ -1,6 +1,8 @@
 /** Clusters in which every disk is nearly full. */
+
 import { afterEach, expect, test } from "vitest";
 import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
+import { OPAQUE } from "../../../src/lib/base/opaque.ts";
 import type { ConsensusDriver } from "../../../src/oracle/driver.ts";
 import { logDriver } from "../../../src/oracle/drivers/log.ts";
 import type { MemoryDriver } from "../../../src/oracle/drivers/memory.ts";
@@ -27,6 +29,7 @@ async function startOracles(): Promise<readonly ServingWorld[]> {
     const driver = logDriver({ log: node, machine });
     // `runServing` copies the driver's own properties
     const on = {
+      [OPAQUE]: "ConsensusDriver",
       leadership: (options) => driver.leadership(options),
       submit: (command) => driver.submit(command),
       confirm: (epoch, options) => driver.confirm(epoch, options),

@@ -2,10 +2,12 @@
  * A node whose disk hangs or is full, or whose transport is slow or fails: no caller waits
  * forever, and everything is released.
  */
+
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
 import { resolveDiskRoom } from "../../../src/paxos/node/disk-room.ts";
 import { openWal } from "../../../src/paxos/storage/wal.ts";
+import { defineTransport } from "../../../src/paxos/transport/transport.ts";
 import type { RunningNode } from "../../support/paxos/node-world.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 
@@ -101,7 +103,7 @@ test("a node that restarts while the cluster is formed becomes a member, however
   world.crash(3);
   release();
   await world.start(3, {
-    transport: async (identity, receiver) => {
+    transport: defineTransport(async (identity, receiver) => {
       const transport = await world.network.open({
         claim: identity,
         receiver,
@@ -109,7 +111,7 @@ test("a node that restarts while the cluster is formed becomes a member, however
       });
       await world.pass(2_000);
       return transport;
-    },
+    }),
   });
   await world.apply("formed");
   await world.until("it has it too", () => world.running(3).machine.commands.length === 1);
@@ -119,7 +121,7 @@ test("the directory is free though the transport failed to close", async () => {
   world = new NodeWorld(1);
   const { node } = await world.start(1, {
     init: true,
-    transport: async (identity, receiver) => {
+    transport: defineTransport(async (identity, receiver) => {
       const transport = await world.network.open({
         claim: identity,
         receiver,
@@ -132,7 +134,7 @@ test("the directory is free though the transport failed to close", async () => {
           throw new Error("the socket was gone");
         },
       });
-    },
+    }),
   });
   await world.apply("one");
   world.forget(1);

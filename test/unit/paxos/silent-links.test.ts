@@ -2,9 +2,11 @@
  * A link drops everything for a while. Once it works again, connections from before stay silent
  * until TCP sends again, after a pause that has grown with the time of the interruption.
  */
+
 import { afterEach, expect, test } from "vitest";
 import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
 import type { PeerTransportOptions } from "../../../src/paxos/transport/options.ts";
+import { defineTransport } from "../../../src/paxos/transport/transport.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 
 let world: NodeWorld;
@@ -19,7 +21,9 @@ async function interrupt(
   world = new NodeWorld(3, 2);
   for (const id of world.ids) {
     const open = world.network.transport(`node-${id}:7000`);
-    await world.start(id, { transport: (identity, receiver) => open(identity, receiver, options) });
+    await world.start(id, {
+      transport: defineTransport((identity, receiver) => open(identity, receiver, options)),
+    });
   }
   await world.apply("before");
   await world.pass(2_000);

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { slot } from "../../../src/lib/base/ids.ts";
-import { TraceRecorder } from "../../../src/testing/cluster/trace/trace.ts";
+import { revealEvent, TraceRecorder } from "../../../src/testing/cluster/trace/trace.ts";
 import { traceDiagram } from "../../../src/testing/diagram/diagram.ts";
 import { type Filter, Layout } from "../../../src/testing/diagram/layout.ts";
 import { type DiagramData, diagramOf } from "../../../src/testing/diagram/model.ts";
@@ -230,7 +230,7 @@ describe("the layout", () => {
   test("has a text for every event of a whole run", () => {
     const recorder = new TraceRecorder();
     simulateCluster({ seed: 3, trace: recorder.trace });
-    const layout = layoutOf(diagramOf(recorder.events, "run"));
+    const layout = layoutOf(diagramOf(recorder.events.map(revealEvent), "run"));
     expect(layout.shown).toHaveLength(recorder.events.length);
     expect(layout.shown.filter((index) => layout.textOf(index) === "")).toEqual([]);
   });

@@ -3,7 +3,11 @@ import { slot } from "../../../src/lib/base/ids.ts";
 import { SimulationFailure } from "../../../src/testing/cluster/failure.ts";
 import { type ClusterObserver, Violation } from "../../../src/testing/cluster/observed.ts";
 import { PROFILES } from "../../../src/testing/cluster/settings.ts";
-import { type TraceEvent, TraceRecorder } from "../../../src/testing/cluster/trace/trace.ts";
+import {
+  revealEvent,
+  type TracedEvent,
+  TraceRecorder,
+} from "../../../src/testing/cluster/trace/trace.ts";
 import { accepted, HandMadeTrace, node } from "../../support/paxos/traces.ts";
 import {
   type ClusterReport,
@@ -12,18 +16,18 @@ import {
 import { formatTraceEvent } from "../../support/simulators/cluster/trace-line.ts";
 
 function traced(options: Parameters<typeof simulateCluster>[0]): {
-  readonly events: readonly TraceEvent[];
+  readonly events: readonly TracedEvent[];
   readonly report: ClusterReport;
 } {
   const recorder = new TraceRecorder({ maxEvents: 1_000_000 });
   const report = simulateCluster({ ...options, trace: recorder.trace });
-  return { events: recorder.events, report };
+  return { events: recorder.events.map(revealEvent), report };
 }
 
-type Typed<Type extends TraceEvent["type"]> = TraceEvent & { readonly type: Type };
+type Typed<Type extends TracedEvent["type"]> = TracedEvent & { readonly type: Type };
 
-function ofType<Type extends TraceEvent["type"]>(
-  events: readonly TraceEvent[],
+function ofType<Type extends TracedEvent["type"]>(
+  events: readonly TracedEvent[],
   type: Type,
 ): readonly Typed<Type>[] {
   return events.filter((event): event is Typed<Type> => event.type === type);
@@ -126,7 +130,7 @@ function broken(details: Readonly<Record<string, unknown>>): ClusterObserver {
   };
 }
 
-function failing(details: Readonly<Record<string, unknown>>): readonly TraceEvent[] {
+function failing(details: Readonly<Record<string, unknown>>): readonly TracedEvent[] {
   const recorder = new TraceRecorder();
   expect(() =>
     simulateCluster({
@@ -136,7 +140,7 @@ function failing(details: Readonly<Record<string, unknown>>): readonly TraceEven
       trace: recorder.trace,
     }),
   ).toThrow(SimulationFailure);
-  return recorder.events;
+  return recorder.events.map(revealEvent);
 }
 
 describe("a failing run", () => {

@@ -3,6 +3,7 @@
 import { isError } from "../../../lib/base/errors.ts";
 import type { NodeId, Slot } from "../../../lib/base/ids.ts";
 import { InvariantViolation } from "../../../lib/base/invariant.ts";
+import { OPAQUE } from "../../../lib/base/opaque.ts";
 import type { Image, PersistBatch } from "../../../paxos/core/model/image.ts";
 import type { PaxosMessage } from "../../../paxos/core/model/messages.ts";
 import type { Actions, TurnInput } from "../../../paxos/turn/actions.ts";
@@ -11,12 +12,12 @@ import type { SimulatedProcess } from "../process.ts";
 import type {
   Arrival,
   MessageFate,
-  Trace,
   TracedHappening,
   TracedImage,
   TracedInput,
   TracedRole,
   TracedState,
+  TraceListener,
 } from "./trace.ts";
 
 /** Notes that have a dedicated event type, because they change the state of a process. */
@@ -42,7 +43,7 @@ interface Seen {
 }
 
 export class Tracer {
-  readonly #trace: Trace;
+  readonly #trace: TraceListener;
   readonly #now: () => number;
   readonly #seen = new Map<SimulatedProcess, Seen>();
   /** The process that ran last on each node. */
@@ -57,7 +58,7 @@ export class Tracer {
   /** How many messages of `#actions` were sent. */
   #sent = 0;
 
-  constructor(trace: Trace, now: () => number) {
+  constructor(trace: TraceListener, now: () => number) {
     this.#trace = trace;
     this.#now = now;
   }
@@ -244,7 +245,15 @@ export class Tracer {
     state: TracedState | undefined,
   ): void {
     this.#events += 1;
-    this.#trace({ number: this.#events, atUs: this.#now(), node, impostor, state, ...happening });
+    this.#trace({
+      [OPAQUE]: "TraceEvent",
+      number: this.#events,
+      atUs: this.#now(),
+      node,
+      impostor,
+      state,
+      ...happening,
+    });
   }
 }
 

@@ -1,4 +1,5 @@
 /** Wraps the storage, transport and state machine of one process, to check and to disturb them. */
+
 import assert from "node:assert/strict";
 import { decodeUtf8Strict, encodeUtf8 } from "../../../../src/lib/base/encoding/bytes.ts";
 import { OracleError } from "../../../../src/lib/base/errors.ts";
@@ -10,6 +11,7 @@ import type { Image } from "../../../../src/paxos/core/model/image.ts";
 import type { PaxosMessage } from "../../../../src/paxos/core/model/messages.ts";
 import type { LogStorage } from "../../../../src/paxos/storage/log-storage.ts";
 import type { OpenTransport } from "../../../../src/paxos/transport/transport.ts";
+import { defineTransport } from "../../../../src/paxos/transport/transport.ts";
 import { systemError } from "../../../../src/testing/faulty-disk.ts";
 import type { NodeWorld } from "../../../support/paxos/node-world.ts";
 import type { OperationFault } from "./cases.ts";
@@ -159,7 +161,7 @@ export class Probe implements StateMachine {
 
   wrapTransport(open: OpenTransport, storage: LogStorage): OpenTransport {
     const { history, world } = this.#around;
-    return async (identity, receiver, defaults) => {
+    return defineTransport(async (identity, receiver, defaults) => {
       const onMessage: typeof receiver.onMessage = (from, message) => {
         const sentAt = history.repliedAt.get(nameReply(from.node, storage.node, message)) ?? 0;
         const deliver = (): void => {
@@ -189,7 +191,7 @@ export class Probe implements StateMachine {
           transport.send(to, message);
         },
       });
-    };
+    });
   }
 
   #onReceived(from: number, { type }: PaxosMessage, sentAt: number): void {

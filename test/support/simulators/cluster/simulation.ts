@@ -11,7 +11,7 @@ import {
   drawSettings,
   type Profile,
 } from "../../../../src/testing/cluster/settings.ts";
-import type { Trace } from "../../../../src/testing/cluster/trace/trace.ts";
+import type { TraceListener } from "../../../../src/testing/cluster/trace/trace.ts";
 import { checkLinearizability, formatHistory } from "../checkers/linearizability.ts";
 import { Workload } from "./workload.ts";
 
@@ -24,7 +24,7 @@ export interface SimulationOptions {
   /** Further checks, in addition to the safety checker. */
   readonly observers?: readonly ClusterObserver[] | undefined;
   /** Receives every event of the run: see `TraceRecorder`. */
-  readonly trace?: Trace | undefined;
+  readonly trace?: TraceListener | undefined;
 }
 
 export interface ClusterReport extends RunReport {

@@ -1,4 +1,5 @@
 import type { TraceEvent } from "../../../../src/testing/cluster/trace/trace.ts";
+import { revealEvent } from "../../../../src/testing/cluster/trace/trace.ts";
 import { traceWords } from "../../../../src/testing/diagram/trace-text.ts";
 
 /**
@@ -6,7 +7,7 @@ import { traceWords } from "../../../../src/testing/diagram/trace-text.ts";
  * prime for an impostor), a description, and the details as JSON.
  */
 export function formatTraceEvent(event: TraceEvent): string {
-  const { what, details } = traceWords(event);
+  const { what, details } = traceWords(revealEvent(event));
   const node = `${event.node ?? "-"}${event.impostor ? "'" : ""}`;
   const rest = details === undefined ? "" : ` ${JSON.stringify(details)}`;
   return `${(event.atUs / 1000).toFixed(3).padStart(10)} #${event.number} ${node} ${what}${rest}`;

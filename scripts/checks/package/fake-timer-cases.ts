@@ -129,9 +129,8 @@ async function callOracle(client: OracleClient, key: string, now = new Date()): 
   assert.equal(await client.withLease(key, { ttlMs: deadlineMs }, () => "held"), "held");
 
   const row = { id: "a", key: `${key}/table`, createdAt: now, number: null as bigint | null };
-  const pending = () => (row.number === null ? [row] : []);
   const table: NumberingTable = {
-    pending,
+    pending: () => (row.number === null ? [row] : []),
     read: () => [row],
     store: (rows) => {
       for (const { number } of rows) row.number = number;
@@ -143,8 +142,7 @@ async function callOracle(client: OracleClient, key: string, now = new Date()): 
   assert.equal(await numbers.assign(row), 1n);
   assert.equal((await numbers.audit(row.key)).verified, 1);
 
-  row.key = `${key}/callbacks`;
+  row.key = `${key}/swept`;
   row.number = null;
-  const store = (_: unknown, number: bigint) => table.store([{ ...row, number }]);
-  assert.equal((await client.numbering({ pending, store }).sweep()).numbered, 1);
+  assert.equal((await numbers.sweep()).numbered, 1);
 }

@@ -19,8 +19,7 @@ import {
   type ValidRow,
 } from "./rows.ts";
 import { REPAIR } from "./series.ts";
-import { BATCH_ROWS, Batches, type StatementLimits, StatementQueue } from "./statements.ts";
-import { CONCURRENT_STATEMENTS, type FoundRow, type Table } from "./table.ts";
+import { Batches, type StatementLimits, StatementQueue } from "./statements.ts";
 
 /**
  * A committed row, with or without a number.
@@ -68,8 +67,18 @@ export interface NumberingTable<Id extends RowId = RowId> {
 /** The rows that a statement returned, by claim. */
 type Returned<Row> = ReadonlyMap<string, readonly Row[]>;
 
-export class BatchedTable<Id extends RowId> implements Table<Id> {
-  readonly sweepWidth = BATCH_ROWS;
+type FoundRow<Id extends RowId> =
+  | ({ readonly status: "pending" } & ValidRow<Id>)
+  | { readonly status: "numbered"; readonly row: KeyedRow<Id>; readonly number: bigint };
+
+/**
+ * The limit for each of the two queues of single statements. Together, they use fewer than the ten
+ * connections of a typical pool, which the application also needs.
+ */
+const CONCURRENT_STATEMENTS = 4;
+
+/** The application's table, as numbering uses it: one row at a time, from many callers. */
+export class BatchedTable<Id extends RowId> {
   readonly #operations: NumberingTable<Id>;
   readonly #reads: Batches<Id, Returned<StoredRow<Id>>>;
   readonly #stores: Batches<NumberedRow<Id>, Returned<AuditRow>>;
@@ -81,8 +90,8 @@ export class BatchedTable<Id extends RowId> implements Table<Id> {
     this.#operations = operations;
     this.#reads = new Batches(limits, "read", (ids) => this.#readRows(ids));
     this.#stores = new Batches(limits, "store", (rows) => this.#storeRows(rows));
-    this.#singleReads = new StatementQueue(limits, CONCURRENT_STATEMENTS / 2);
-    this.#singleStores = new StatementQueue(limits, CONCURRENT_STATEMENTS / 2);
+    this.#singleReads = new StatementQueue(limits, CONCURRENT_STATEMENTS);
+    this.#singleStores = new StatementQueue(limits, CONCURRENT_STATEMENTS);
   }
 
   async readPending(limit: number): Promise<Page<Id>> {
@@ -90,6 +99,10 @@ export class BatchedTable<Id extends RowId> implements Table<Id> {
     return readPage(rows, limit);
   }
 
+  /**
+   * Returns a committed row, from a read that starts after this call.
+   * @throws OracleError TSO_INVALID_ARGUMENT if the row is missing or invalid.
+   */
   async find(wanted: KeyedRow<Id>): Promise<FoundRow<Id>> {
     const row = await this.#read(wanted);
     if (row === undefined) {
@@ -102,6 +115,7 @@ export class BatchedTable<Id extends RowId> implements Table<Id> {
     return { status: "pending", ...checkPendingRow(row) };
   }
 
+  /** Stores a number unless the row has one, and returns the number that the row then has. */
   async store({ row: { id, key }, claim }: ValidRow<Id>, number: bigint): Promise<bigint> {
     const row = { id, key, number };
     const batch = this.#stores.add(claim, row);
@@ -115,6 +129,7 @@ export class BatchedTable<Id extends RowId> implements Table<Id> {
     throw single.error;
   }
 
+  /** Returns the highest stored number of a series, if it has any. */
   async findHighest(key: string): Promise<bigint | undefined> {
     const result = await this.#singleReads.run("highest", () => this.#operations.highest(key));
     if (result === null) return undefined;

@@ -28,7 +28,7 @@ export class StatementQueue {
   readonly #waiting = new Set<() => void>();
   #running = 0;
 
-  constructor(limits: StatementLimits, concurrency = Number.POSITIVE_INFINITY) {
+  constructor(limits: StatementLimits, concurrency: number) {
     this.#limits = limits;
     this.#concurrency = concurrency;
   }

@@ -139,7 +139,7 @@ test("a sweep reports denied rows and numbers the others, but stops if unauthent
   table.insert("2", { key: "shop/a" });
   const sweep = (token: string) =>
     connect(token)
-      .numbering({ pending: table.pending, store: table.store, onError: () => undefined })
+      .numbering({ table: table.operations, onError: () => undefined })
       .sweep();
   await expect(sweep(stranger.token)).rejects.toMatchObject({ code: "TSO_UNAUTHENTICATED" });
   expect(await sweep(shop.token)).toMatchObject({

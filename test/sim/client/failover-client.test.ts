@@ -27,36 +27,31 @@ test("a new leader shows the sequences that its predecessor created", async () =
   expect(listed).toEqual(["a 5", "b 2"]);
 });
 
-test.each(["a table", "callbacks"])(
-  "numbering with %s has no gap if leaders die after a grant",
-  async (form) => {
-    await using cluster = await FailoverCluster.start();
-    const table = new InvoiceTable();
-    const { pending, store, operations } = table;
-    const options = form === "a table" ? { table: operations } : { pending, store };
-    const numbers = cluster.client().numbering({ ...options, first: 1n });
-    const insert = (id: string) => table.insert(id, { createdAt: cluster.date });
-    const failOverDuring = async (work: () => Promise<unknown>): Promise<void> => {
-      const armed = cluster.arm("leader", "server/after-sequence=kill@1");
-      await work();
-      expect(armed.happened.get("server/after-sequence")).toBe(1);
-      await cluster.heal();
-    };
+test("numbering has no gap if leaders die after a grant", async () => {
+  await using cluster = await FailoverCluster.start();
+  const table = new InvoiceTable();
+  const numbers = cluster.client().numbering({ table: table.operations, first: 1n });
+  const insert = (id: string) => table.insert(id, { createdAt: cluster.date });
+  const failOverDuring = async (work: () => Promise<unknown>): Promise<void> => {
+    const armed = cluster.arm("leader", "server/after-sequence=kill@1");
+    await work();
+    expect(armed.happened.get("server/after-sequence")).toBe(1);
+    await cluster.heal();
+  };
 
-    expect(await numbers.assign(insert("a"))).toBe(1n);
-    await failOverDuring(() => Promise.all(["b", "c"].map((id) => numbers.assign(insert(id)))));
-    for (const id of ["d", "e"]) insert(id);
-    await failOverDuring(() => numbers.sweep());
+  expect(await numbers.assign(insert("a"))).toBe(1n);
+  await failOverDuring(() => Promise.all(["b", "c"].map((id) => numbers.assign(insert(id)))));
+  for (const id of ["d", "e"]) insert(id);
+  await failOverDuring(() => numbers.sweep());
 
-    const stored = table.read().map(({ number }) => number);
-    expect(stored.toSorted()).toEqual([1n, 2n, 3n, 4n, 5n]);
-    expect(await numbers.audit("k", () => table.read())).toMatchObject({
-      status: "complete",
-      verified: 5,
-    });
-    expect(cluster.faults).toEqual([]);
-  },
-);
+  const stored = table.read().map(({ number }) => number);
+  expect(stored.toSorted()).toEqual([1n, 2n, 3n, 4n, 5n]);
+  expect(await numbers.audit("k", () => table.read())).toMatchObject({
+    status: "complete",
+    verified: 5,
+  });
+  expect(cluster.faults).toEqual([]);
+});
 
 test("lease IDs, holder epochs and claimed numbers may be the strings of a database row", async () => {
   await using cluster = await FailoverCluster.start({ keeps: "file", nodes: 1 });

@@ -4,6 +4,7 @@ import type {
   AuditReport,
   Numbering,
   OracleClient,
+  StoredRow,
   WithLeaseOptions,
 } from "../../../src/client/index.ts";
 import { withResolvers } from "../../../src/lib/base/resolvers.ts";
@@ -65,14 +66,26 @@ export class Orders {
   numbering(client: OracleClient, options: { readonly first?: bigint } = {}): Numbering<string> {
     return client.numbering({
       ...options,
-      pending: (limit) => this.rows.filter(({ id }) => !this.numbers.has(id)).slice(0, limit),
-      store: (id, number) => void (this.numbers.has(id) || this.numbers.set(id, number)),
+      table: {
+        pending: (limit) => this.rows.filter(({ id }) => !this.numbers.has(id)).slice(0, limit),
+        read: (ids) => this.#list().filter(({ id }) => ids.includes(id)),
+        store: (rows) => {
+          for (const { id, number } of rows) {
+            if (!this.numbers.has(id)) this.numbers.set(id, number);
+          }
+        },
+        highest: () =>
+          this.numbers.size === 0 ? null : Math.max(...[...this.numbers.values()].map(Number)),
+        list: () => this.#list(),
+      },
     });
   }
 
   audit(client: OracleClient): Promise<AuditReport> {
-    return this.numbering(client).audit(this.#key, () =>
-      this.rows.map(({ id }) => ({ id, number: this.numbers.get(id) ?? null })),
-    );
+    return this.numbering(client).audit(this.#key);
+  }
+
+  #list(): StoredRow<string>[] {
+    return this.rows.map((row) => ({ ...row, number: this.numbers.get(row.id) ?? null }));
   }
 }

@@ -10,6 +10,7 @@ import {
   OracleClient,
   postgresTable,
 } from "../../../../src/client/index.ts";
+import { InvoiceTable } from "../../../support/client/invoice-table.ts";
 import { PostgresServer } from "../../../support/postgres/postgres-server.ts";
 import { OracleCluster } from "../../../support/processes/oracle-cluster.ts";
 import { Processes } from "../../../support/processes/server-process.ts";
@@ -65,7 +66,7 @@ describe.skipIf(isMissing("postgres"))("orders from processes that are killed", 
     onTestFinished(() => client.close());
     const read = (key: string): Promise<AuditRow[]> =>
       postgres.sql("select id, number from invoices where key = $1", [key]);
-    const numbers = client.numbering({ pending: () => [], store: () => undefined });
+    const numbers = client.numbering({ table: new InvoiceTable().operations });
     const audit = () => Promise.all(KEYS.map((key) => numbers.audit(key, () => read(key))));
 
     let kills = 0;

@@ -1,8 +1,13 @@
-import { AsyncLocalStorage } from "node:async_hooks";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import type { Numbering, NumberingOptions, RowFailure } from "../../../../src/client/index.ts";
+import type {
+  Numbering,
+  NumberingTable,
+  RowFailure,
+  TableNumberingOptions,
+} from "../../../../src/client/index.ts";
 import { createNumbering } from "../../../../src/client/numbering/numbering.ts";
 import { readPage } from "../../../../src/client/numbering/rows.ts";
+import { BATCH_ROWS } from "../../../../src/client/numbering/statements.ts";
 import { textOf } from "../../../../src/client/sequences/lost-request.ts";
 import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import { realTimers } from "../../../../src/lib/platform/timers.ts";
@@ -27,10 +32,17 @@ afterEach(async () => {
   vi.unstubAllEnvs();
 });
 
-function numbering(options: Partial<NumberingOptions> = {}, client = oracle.client): Numbering {
-  const { pending, store } = table;
-  const onError: NumberingOptions["onError"] = (error, failed) => reports.push({ error, failed });
-  return client.numbering({ pending, store, first: 1n, onError, ...options });
+type Overrides = Partial<NumberingTable & Omit<TableNumberingOptions, "table">>;
+
+function numbering(overrides: Overrides = {}, client = oracle.client): Numbering {
+  const record: Overrides["onError"] = (error, failed) => reports.push({ error, failed });
+  const { first, onError, ...operations } = { first: 1n, onError: record, ...overrides };
+  return client.numbering({ table: { ...table.operations, ...operations }, first, onError });
+}
+
+/** Returns a `store` that updates only the rows with this ID. */
+function storeOnly(id: string): NumberingTable["store"] {
+  return (rows) => table.operations.store(rows.filter((row) => row.id === id));
 }
 
 function invalid(text: string): object {
@@ -43,29 +55,19 @@ async function expectNothingTaken(): Promise<void> {
 
 describe("assign", () => {
   test("returns the same number for every spelling of an ID, and passes the stored ID on", async () => {
-    const store = vi.fn(table.store);
+    const store = vi.fn(table.operations.store);
     const numbers = numbering({ store });
     table.insert(7n);
     for (const id of ["7", 7, 7n]) expect(await numbers.assign({ id, key: "k" })).toBe(1n);
-    expect(store.mock.calls).toEqual([[7n, 1n]]);
+    expect(store.mock.calls).toEqual([[[{ id: 7n, key: "k", number: 1n }]]]);
     expect(await numbers.assign(table.insert(0))).toBe(2n);
   });
 
   test("takes nothing before the commit, or for a row that was numbered in another way", async () => {
-    for (const row of [{ id: "uncommitted", key: "k" }, table.insert("old", { number: 5n })]) {
-      await expect(numbering().assign(row)).rejects.toMatchObject(invalid("after the commit"));
-    }
-    await expectNothingTaken();
-  });
-
-  test("does not let the callbacks join a transaction in the caller's async context", async () => {
-    const transaction = new AsyncLocalStorage<InvoiceTable>();
-    const numbers = numbering({
-      pending: (limit) => (transaction.getStore() ?? table).pending(limit),
-    });
-    const uncommitted = new InvoiceTable();
-    const assigned = transaction.run(uncommitted, () => numbers.assign(uncommitted.insert("a")));
+    const assigned = numbering().assign({ id: "uncommitted", key: "k" });
     await expect(assigned).rejects.toMatchObject(invalid("after the commit"));
+    expect(await numbering().assign(table.insert("old", { number: 5n }))).toBe(5n);
+    await expectNothingTaken();
   });
 
   test("refuses a key that differs from the stored one", async () => {
@@ -75,16 +77,8 @@ describe("assign", () => {
     await expectNothingTaken();
   });
 
-  test("finds a row behind a backlog, and shares reads among concurrent calls", async () => {
-    for (let id = 0; id < 1_500; id++) table.insert(id);
-    const pending = vi.fn(table.pending);
-    const rows = ["a", "b", "c"].map((id) => table.insert(id));
-    expect(await Promise.all(rows.map(numbering({ pending }).assign))).toEqual([1n, 2n, 3n]);
-    expect(pending).toHaveBeenCalledTimes(4); // two pages before the stores, and two after
-  });
-
   test("notices a store that skips one row, and stores the same number later", async () => {
-    const numbers = numbering({ store: (id, number) => id === "b" || table.store(id, number) });
+    const numbers = numbering({ store: storeOnly("a") });
     expect(await numbers.assign(table.insert("a"))).toBe(1n);
     const row = table.insert("b");
     await expect(numbers.assign(row)).rejects.toMatchObject(invalid("still pending"));
@@ -98,8 +92,8 @@ describe("assign", () => {
     expect(await numbering().sweep()).toMatchObject({ failed: [{ row, error }] });
   });
 
-  test("gives up on a callback that hangs", async () => {
-    const numbers = numbering({ pending: () => new Promise(() => undefined) }, oracle.connect(20));
+  test("gives up on an operation that hangs", async () => {
+    const numbers = numbering({ read: () => new Promise(() => undefined) }, oracle.connect(20));
     await expect(numbers.assign(table.insert("a"))).rejects.toMatchObject({ code: "TSO_DEADLINE" });
   });
 });
@@ -184,9 +178,9 @@ describe("sweep", () => {
       table.insert(`unstored-${index}`, { key: "other" });
     }
     const last = table.insert("last");
-    const store: NumberingOptions["store"] = (id, number) => {
-      if (id !== "last") throw new Error("a trigger refused the update");
-      table.store(id, number);
+    const store: NumberingTable["store"] = (rows) => {
+      if (rows.some(({ id }) => id !== "last")) throw new Error("a trigger refused the update");
+      return table.operations.store(rows);
     };
     const { numbered, failed } = await numbering({ store }).sweep();
     expect([numbered, failed.length, last.number]).toEqual([1, 3_300, 1n]);
@@ -206,19 +200,32 @@ describe("sweep", () => {
   });
 
   test("reaches the rows behind those whose store hangs", async () => {
-    for (let id = 0; id <= 20; id++) table.insert(id);
-    const store: NumberingOptions["store"] = (id, number) =>
-      id === 20 ? table.store(id, number) : new Promise(() => undefined);
+    for (let id = 0; id < BATCH_ROWS; id++) table.insert(id);
+    const last = table.insert("last");
+    await oracle.client.initSeq("k", 1n);
+    const store: NumberingTable["store"] = (rows) =>
+      rows.every(({ id }) => id === "last")
+        ? table.operations.store(rows)
+        : new Promise(() => undefined);
+    const createSeq = async () => (await oracle.client.peekSeq("k")) ?? expect.unreachable();
     const numbers = createNumbering(
-      { client: oracle.client, timers: realTimers, deadlineMs: 20, createSeq: expect.fail },
-      { pending: table.pending, store, onError: () => undefined },
+      { client: oracle.client, timers: realTimers, deadlineMs: 20, createSeq },
+      { table: { ...table.operations, store }, onError: () => undefined },
     );
-    const failed = Array(20).fill({ error: { code: "TSO_OUTCOME_UNKNOWN" } });
+    const failed = Array(BATCH_ROWS).fill({ error: { code: "TSO_OUTCOME_UNKNOWN" } });
     expect(await numbers.sweep()).toMatchObject({ numbered: 1, failed });
+    expect(last.number).toBe(BigInt(BATCH_ROWS + 1));
+  });
+
+  test("ends although pending keeps returning a page of numbered rows", async () => {
+    for (let id = 0; id < 1_000; id++) table.insert(id);
+    const pending = (limit: number) => [...table.rows.values()].slice(0, limit);
+    const failed = Array(1_000).fill({ error: invalid("still pending") });
+    expect(await numbering({ pending }).sweep()).toMatchObject({ numbered: 0, failed });
   });
 
   test("ends although rows keep arriving", async () => {
-    const pending: NumberingOptions["pending"] = (limit) => {
+    const pending: NumberingTable["pending"] = (limit) => {
       table.insert(table.rows.size);
       return table.pending(limit);
     };
@@ -226,15 +233,15 @@ describe("sweep", () => {
   });
 
   test("fails as a whole if the servers are unavailable", async () => {
-    for (let id = 0; id < 100; id++) table.insert(id);
+    for (let id = 0; id < 2 * BATCH_ROWS; id++) table.insert(id, { key: `k${id}` });
     await oracle.close();
     oracle = await startOracle({ memory: { leads: false } });
     const client = oracle.connect(20);
-    const getSeq = vi.spyOn(client, "getSeq");
-    await expect(numbering({}, client).sweep()).rejects.toThrow(
+    const highest = vi.fn(table.operations.highest);
+    await expect(numbering({ highest }, client).sweep()).rejects.toThrow(
       /TSO_(NO_LEADER|DEADLINE|OUTCOME_UNKNOWN)/,
     );
-    expect(getSeq.mock.calls.length).toBeLessThan(100);
+    expect(highest).toHaveBeenCalledTimes(BATCH_ROWS);
   });
 
   test.each([undefined, () => Promise.reject(new Error("no logger"))])(
@@ -263,23 +270,23 @@ describe("sweepEvery", () => {
   });
 
   test("stops after the rows in flight, and starts no others", async () => {
-    for (let id = 0; id < 100; id++) table.insert(id);
+    for (let id = 0; id < BATCH_ROWS + 100; id++) table.insert(id);
     const entered = withResolvers<void>();
     const released = withResolvers<void>();
-    const store: NumberingOptions["store"] = async (id, number) => {
+    const store: NumberingTable["store"] = async (rows) => {
       entered.resolve();
       await released.promise;
-      table.store(id, number);
+      return table.operations.store(rows);
     };
     const sweeper = numbering({ store }).sweepEvery(HOUR_MS);
     await entered.promise;
-    const stopped = sweeper.stop().then(() => table.pending(100).length);
-    const granted = await until("all workers have a number", async () => {
+    const stopped = sweeper.stop().then(() => table.pending(table.rows.size).length);
+    await until("all workers have a number", async () => {
       const next = (await oracle.client.peekSeq("k"))?.next;
-      return next === 9n ? 8 : undefined;
+      return next === BigInt(BATCH_ROWS + 1) || undefined;
     });
     released.resolve();
-    expect(await stopped).toBe(100 - granted);
+    expect(await stopped).toBe(100);
     await sweeper.stop();
     expect(reports).toEqual([]);
   });
@@ -297,7 +304,7 @@ describe("sweepEvery", () => {
       deadlineMs: 1_000,
       createSeq: expect.fail,
     };
-    createNumbering(context, { pending: table.pending, store: table.store }).sweepEvery(HOUR_MS);
+    createNumbering(context, { table: table.operations }).sweepEvery(HOUR_MS);
     await until("it waits for the next sweep", () => running.has(HOUR_MS) || undefined);
     await client.close();
     await expect.poll(() => [...running]).toEqual([]);
@@ -392,7 +399,7 @@ describe("audit", () => {
         },
       ],
     });
-    await expect(numbering().assign(old)).rejects.toMatchObject(invalid("already has a number"));
+    expect(await numbering().assign(old)).toBe(1n);
     expect(await audit()).toEqual({
       status: "inconsistent",
       problems: [{ type: "gap", from: 2n, through: 2n }],

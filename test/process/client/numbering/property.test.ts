@@ -6,7 +6,6 @@ import type {
   Numbering,
   OracleError,
   RowFailure,
-  RowId,
 } from "../../../../src/client/index.ts";
 import { createPrng } from "../../../../src/lib/base/prng.ts";
 import { InvoiceTable, type Oracle, startOracle } from "../../../support/client/invoice-table.ts";
@@ -40,7 +39,6 @@ const form = fc.constantFrom(
   "table",
   "table whose store returns nothing",
   "table whose store returns its argument",
-  "callbacks",
 );
 const setup = fc.record({
   forms: fc.tuple(form, form),
@@ -72,10 +70,8 @@ property(
         table.insert(`older-${number}`, { key: oldKey, number });
       }
       const initialise = () => oracle.client.initSeq(oldKey, BigInt(olderRows + 1));
-      // The callbacks cannot see older rows, so their users must initialise the series first.
-      const isInitialised = continuation === "seq init" || forms.includes("callbacks");
-      const isForgotten = !isInitialised && continuation === "late seq init" && olderRows > 0;
-      if (isInitialised) await initialise();
+      const isForgotten = continuation === "late seq init" && olderRows > 0;
+      if (continuation === "seq init") await initialise();
 
       let isRepaired = false;
       const delay = async (): Promise<void> => {
@@ -135,10 +131,6 @@ property(
         const onError = (_: Error, failed: readonly RowFailure[]): void => {
           for (const { row, error } of failed) allowFault(error, row.id);
         };
-        if (forms[index] === "callbacks") {
-          const storeOne = (id: RowId, number: bigint) => store([{ id, key: "", number }]);
-          return oracle.client.numbering({ first: 1n, onError, pending, store: storeOne });
-        }
         return oracle.client.numbering({
           first: 1n,
           onError,

@@ -78,15 +78,15 @@ describe("assign", () => {
   });
 });
 
-test("misplaced options are refused, but callbacks may have a field named table", async () => {
+test("misplaced options are refused, and so are two bare callbacks", () => {
   const { pending, store } = table;
-  const create = (options: object) => oracle.client.numbering(options as never);
-  expect(() => create(table.operations)).toThrow("numbering({ table })");
-  expect(() => create({ pending, store, holdsWholeSeries: true })).toThrow("numbering({ table })");
-  expect(() => create({ table: "invoices" })).toThrow("postgresTable");
+  const misplaced = [table.operations, { table: "invoices" }, { pending, store }];
+  for (const options of [...misplaced, { table: { pending, store } }]) {
+    expect(() => oracle.client.numbering(options as never)).toThrow(
+      /TSO_INVALID_OPTION: table .*postgresTable, or \{ pending, read, store, highest \}/,
+    );
+  }
   expect(() => numbering({}, { holdsWholeSeries: "false" })).toThrow("boolean");
-  const repository = Object.create({ pending, store, table: "invoices" });
-  expect(await create(repository).assign(table.insert("a"))).toBe(0n);
 });
 
 describe("a series that the table already has", () => {

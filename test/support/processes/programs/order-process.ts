@@ -18,19 +18,30 @@ const die = (): void => void process.kill(process.pid, "SIGKILL");
 /** The order for which this process takes a number, and then dies before storing it. */
 let fatalId: string | undefined;
 
+const COLUMNS = `id, key, number, created_at as "createdAt"`;
+const select = async (text: string, value: unknown) => (await db.query(text, [value])).rows;
+
+// `postgresTable` would refuse this table, which has no unique constraint to hide a duplicate.
 const numbers = client.numbering<string>({
   first: 1n,
-  pending: async (limit) => {
-    const text = `select id, key, created_at as "createdAt" from invoices
-      where number is null order by created_at limit $1`;
-    return (await db.query(text, [limit])).rows;
-  },
-  store: (id, number) => {
-    if (id === fatalId) die();
-    return db.query("update invoices set number = $2 where id = $1 and number is null", [
-      id,
-      number,
-    ]);
+  table: {
+    pending: (limit) =>
+      select(
+        `select ${COLUMNS} from invoices where number is null order by created_at limit $1`,
+        limit,
+      ),
+    read: (ids) => select(`select ${COLUMNS} from invoices where id = any($1)`, ids),
+    store: async (rows) => {
+      for (const { id, number } of rows) {
+        if (id === fatalId) die();
+        await db.query("update invoices set number = $2 where id = $1 and number is null", [
+          id,
+          number,
+        ]);
+      }
+    },
+    highest: async (key) =>
+      (await select("select max(number) from invoices where key = $1", key))[0].max,
   },
 });
 

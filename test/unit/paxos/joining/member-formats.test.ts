@@ -5,6 +5,7 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { channel } from "../../../../src/envelope/channel.ts";
 import { envelope } from "../../../../src/envelope/envelope.ts";
+import { FORMATS } from "../../../../src/lib/base/member-formats.ts";
 import { logDriver } from "../../../../src/oracle/drivers/log.ts";
 import { DEFAULT_LIMITS } from "../../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../../src/oracle/rules/machine.ts";
@@ -18,14 +19,18 @@ beforeEach(() => {
 });
 afterEach(() => world.end());
 
-/** Starts a node whose hello lists no formats, as that of the first 0.1.0. */
+/**
+ * Every release that may join reads all of today's formats, so format 2 stands in for the next one.
+ */
+const OLD_FORMATS = FORMATS.filter((format) => format !== 2);
+
 async function startOld(id: number, options: Partial<PaxosNodeOptions> = {}): Promise<void> {
   await world.start(id, { ...options, transport: transportOfOld(id) });
 }
 
-function transportOfOld(id: number, formats?: readonly number[]): OpenTransport {
+function transportOfOld(id: number): OpenTransport {
   const open = world.network.transport(`node-${id}:7000`);
-  return (identity, receiver) => open({ ...identity, formats }, receiver);
+  return (identity, receiver) => open({ ...identity, formats: OLD_FORMATS }, receiver);
 }
 
 /** Who does not read format 2, according to the leader. */
@@ -78,7 +83,7 @@ test("a learner counts like a voter", async () => {
   await world.pass(5_000);
   expect(await membersWithoutFormat()).toEqual([4]);
   expect((await world.leader()).node.status().peers).toContainEqual(
-    expect.objectContaining({ node: 4, formats: [1] }),
+    expect.objectContaining({ node: 4, formats: OLD_FORMATS }),
   );
 
   world.crash(4);
@@ -106,8 +111,8 @@ test("each node reports which formats the others read", async () => {
         .peers.every(({ formats }) => formats !== undefined),
     ),
   );
-  expect(reported(1)).toEqual([[2, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11]], [3, [1]], 1]);
-  expect(reported(2)).toEqual([[1, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11]], [3, [1]], 1]);
+  expect(reported(1)).toEqual([[2, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11]], [3, OLD_FORMATS], 11]);
+  expect(reported(2)).toEqual([[1, FORMATS], [3, OLD_FORMATS], 11]);
 });
 
 test("a driver on a channel names the members, and applies no command that one cannot read", async () => {

@@ -10,6 +10,7 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 import { beforeEach, expect, onTestFinished, test } from "vitest";
 import {
   defineMachine,
@@ -20,6 +21,8 @@ import {
 } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/lib/base/logger.ts";
 import { readStopped } from "../../../src/recovery/state/location.ts";
+import { appendFeed } from "../../support/disk/bare-archive.ts";
+import { unpack } from "../../support/disk/unpack.ts";
 import { runInProcess } from "../../support/in-process.ts";
 
 const feed = { retentionBytes: 2_000 };
@@ -62,7 +65,7 @@ async function start(name: string, machine = ledger, oracle: NodeOptions["oracle
   /** Issues the orders, and then archives them in one segment. */
   const archive = async (...orders: string[]) => {
     await Promise.all(orders.map((order) => issue(order)));
-    await node.archive("ledger", { directory: at("archive"), signal: AbortSignal.abort() });
+    await appendFeed(node, "ledger", { directory: at("archive") });
   };
   return { node, issue, archive };
 }
@@ -85,6 +88,41 @@ async function expectRefusal(text: string, options?: object): Promise<void> {
   expect(existsSync(at("new"))).toBe(false);
 }
 
+test("what node.archive of 0.11.0 wrote is restored, and is continued by the option", async () => {
+  // The backup has the order a, and the data directory `old` and the archive have a to d.
+  const fixture = new URL("../../fixtures/released/0.11.0/node-archive.tgz", import.meta.url);
+  unpack(fileURLToPath(fixture), root);
+  const readInvoices = async (name: string) => {
+    const { node } = await start(name);
+    return Object.fromEntries(await node.read(({ ledger }) => ledger.invoices.entries()));
+  };
+  const archived = { a: 1n, b: 2n, c: 3n, d: 4n };
+  expect((await restore()).sequences).toEqual({ invoices: 5n });
+  expect(await readInvoices("new")).toEqual(archived);
+  const verified = await runInProcess([
+    "archive",
+    "verify",
+    at("archive"),
+    "--backup",
+    at("backup"),
+  ]);
+  expect(verified.code, verified.stdout).toBe(0);
+
+  await using upgraded = await startNode({
+    directory: at("old"),
+    machines: { ledger },
+    logger: silentLogger,
+    archive: { directory: at("archive") },
+  });
+  await upgraded.waitFor(() => upgraded.status().archive?.ranges.length === 1);
+  await upgraded.machines.ledger.issue("e");
+  await upgraded.close();
+  for (const [name, file] of Object.entries({ fromBackup: at("backup"), fromBase: undefined })) {
+    await restore({ file, directory: at(name) });
+    expect(await readInvoices(name), name).toEqual({ ...archived, e: 5n });
+  }
+});
+
 test("a restart keeps the reuse time of confirmations, and a restore drops it", async () => {
   const { node, archive } = await start("old", ledger, { reuseConfirmationMs: 100 });
   await expect.poll(() => node.server.serving.view.reuseMs).toBe(100);
@@ -105,14 +143,12 @@ test("rows, numbers, timestamps and the archive itself continue after a restore"
   const { node, issue, archive } = await start("old", ledger, {
     clock: () => Date.now() + aheadMs,
   });
-  const running = node.archive("ledger", { directory: at("archive") });
   await node.backup(at("backup"));
   aheadMs = 1_000_000;
   const before = await node.oracle.getTs();
-  await expect(archive("a")).rejects.toMatchObject({ code: "TSO_LOCKED" });
-  await issue("b");
+  await issue("a");
+  await archive("b");
   await node.close();
-  await running;
   await expect(restore({ sequences: undefined })).rejects.toMatchObject({
     code: "TSO_INVALID_OPTION",
   });

@@ -21,6 +21,7 @@ import { defineMachine, type NodeOptions, startNode, table } from "../../../src/
 import { silentLogger } from "../../../src/lib/base/logger.ts";
 import { nodeDisk } from "../../../src/lib/disk/node-disk.ts";
 import { DAY_MS } from "../../../src/lib/platform/format.ts";
+import { appendFeed } from "../../support/disk/bare-archive.ts";
 import { expectUsageError, runInProcess } from "../../support/in-process.ts";
 import { COMMAND } from "../../support/processes/server-process.ts";
 
@@ -268,7 +269,7 @@ test("an archive of node.archive is listed alone, and otherwise read with a back
   const forged = "\u001b[2J\u009b\n\u202eb";
   for (const order of ["a", forged, "c", "d"]) {
     await sell(order);
-    await node.archive("shop", { directory: at("archive"), signal: AbortSignal.abort() });
+    await appendFeed(node, "shop", { directory: at("archive") });
   }
   const [, { cursor }] = await listChanges();
   expect(await listKinds()).toBe("sell sell sell sell");

@@ -7,6 +7,7 @@ import { gzipSync } from "node:zlib";
 import { expect, onTestFinished, test } from "vitest";
 import { defineMachine, restoreBackup, startNode, table } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/lib/base/logger.ts";
+import { appendFeed } from "../../support/disk/bare-archive.ts";
 import { expectUsageError, runInProcess } from "../../support/in-process.ts";
 import { PostgresServer } from "../../support/postgres/postgres-server.ts";
 import { COMMAND } from "../../support/processes/server-process.ts";
@@ -109,10 +110,9 @@ test("a drill skips nothing, skip can be a bigint, and gzip is named", async () 
 test.runIf(isNightly)("a heap that is too small is an error that names the remedy", async () => {
   const { node, path } = await start([{}]);
   const rows = Array.from({ length: 50 }, () => ({ text: "x".repeat(5_000) }));
-  const archive = { directory: path("archive"), signal: AbortSignal.abort() };
   for (let round = 0; round < 300; round++) {
     await node.machines.books.add(rows);
-    if (round % 20 === 19) await node.archive("books", archive);
+    if (round % 20 === 19) await appendFeed(node, "books", { directory: path("archive") });
   }
   await node.backup(path("full"));
   await node.close();

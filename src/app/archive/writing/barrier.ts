@@ -1,4 +1,6 @@
 /** The barriers with which an archiver learns that its node has every acknowledged command. */
+import { OracleError } from "../../../lib/base/errors.ts";
+import { NotReady } from "../../../machine/tables/indexes.ts";
 import type { PaxosNode } from "../../../paxos/node/node.ts";
 import type { Reads } from "../../calls/reads.ts";
 
@@ -28,4 +30,10 @@ export async function readAfterBarrier<T>(parts: BarrierParts, read: () => T): P
     }
   }
   return reads.startLoop(read, { deadlineMs: BARRIER_MS, signal: undefined });
+}
+
+/** Whether a read has only run out of time. */
+export function isLate(error: unknown): boolean {
+  if (error instanceof NotReady) return true;
+  return error instanceof OracleError && ["TSO_NO_LEADER", "TSO_DEADLINE"].includes(error.code);
 }

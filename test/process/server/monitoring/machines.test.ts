@@ -17,12 +17,11 @@ const first = defineMachine({
   state,
   commands: {
     store: ({ rows }, key: string) => void rows.set(key, 1),
-    storeRandom: ({ rows }, key: string) => void rows.set(key, Math.random()),
   },
 });
 
 const processes = new Processes();
-const nodes = new Map<number, Pick<AppNode, "close" | "server" | "monitoringAddress">>();
+const nodes = new Map<number, Pick<AppNode, "close" | "parts" | "server" | "monitoringAddress">>();
 
 afterEach(async () => {
   await Promise.all([...nodes.values()].map((node) => node.close()));
@@ -30,8 +29,8 @@ afterEach(async () => {
   await processes.end();
 });
 
-test("a random number in a log of inputs is reported within 10 s", async () => {
-  const { ledger } = await startCluster("inputs");
+test("replicas that differ are reported within 10 s", async () => {
+  const { ledger } = await startCluster();
   await ledger.store("a");
   await expect
     .poll(() => run("status"))
@@ -39,7 +38,11 @@ test("a random number in a log of inputs is reported within 10 s", async () => {
   expect(await readMetric("differing_replicas")).toEqual([0, 0, 0]);
 
   const beganAt = performance.now();
-  await ledger.storeRandom("b");
+  // All three differ, so that no majority outvotes a node, which would stop it.
+  for (const [id, { parts }] of nodes) {
+    Object.assign(parts.application.findMachine("ledger").machine.state, { hash: id });
+  }
+  await ledger.store("b");
   await expect.poll(() => readMetric("differing_replicas")).toEqual([2, 2, 2]);
   const output = await run("status");
   expect(performance.now() - beganAt).toBeLessThan(10_000);
@@ -172,14 +175,6 @@ test("an archive that cannot be written degrades a ready node until it is repair
   expect((await readPage(1)).details.archive?.restores).toContain(new Date(fromMs).toISOString());
 });
 
-test("a stopped node.archive degrades a ready node", async () => {
-  const directory = join(processes.directory(), "file");
-  writeFileSync(directory, "");
-  const node = await startAlone(undefined);
-  await expect(node.archive("ledger", { directory })).rejects.toThrow();
-  await expectArchiveProblem("node.archive has stopped for machine ledger");
-});
-
 test("a cluster without machines has no table and no fields for them", async () => {
   const start = await prepareCluster();
   await Promise.all(IDS.map((id) => start(id, {})));
@@ -192,7 +187,7 @@ test("a cluster without machines has no table and no fields for them", async () 
   expect(await readPage(1)).not.toHaveProperty("machines");
 });
 
-async function startAlone(archive: { readonly directory: string } | undefined) {
+async function startAlone(archive: { readonly directory: string }) {
   const ledger = defineMachine({ state, commands: first.commands, feed: { retentionBytes: 4096 } });
   const node = await startNode({
     directory: processes.directory(),
@@ -219,7 +214,7 @@ async function expectArchiveProblem(problem: string): Promise<void> {
 }
 
 /** Returns a function that starts a node, or restarts it with other machines. */
-async function prepareCluster(replication?: "inputs") {
+async function prepareCluster() {
   const ports = await reservePorts(IDS.length);
   const peers = IDS.map((id) => `${id}=127.0.0.1:${ports[id - 1]}`).join(",");
   const directory = processes.directory();
@@ -234,15 +229,14 @@ async function prepareCluster(replication?: "inputs") {
       oracle: { listen: "127.0.0.1:0" },
       monitoring: { listen: "127.0.0.1:0" },
       deadlineMs: 60_000,
-      replication,
     });
     nodes.set(id, node);
     return node;
   };
 }
 
-async function startCluster(replication?: "inputs") {
-  const start = await prepareCluster(replication);
+async function startCluster() {
+  const start = await prepareCluster();
   const machines = { ledger: first };
   const [node] = await Promise.all([start(1, machines), start(2, machines), start(3, machines)]);
   return { ledger: node.machines.ledger, start };

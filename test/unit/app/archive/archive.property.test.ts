@@ -3,11 +3,9 @@ import fc from "fast-check";
 import { expect } from "vitest";
 import { BACKUP_LIMITS } from "../../../../src/app/archive/backup.ts";
 import { applyArchive } from "../../../../src/app/archive/reading/freshest.ts";
-import { Backlog } from "../../../../src/app/archive/writing/backlog.ts";
-import { writeArchive } from "../../../../src/app/archive/writing/writer.ts";
 import { defineMachine, table } from "../../../../src/app/index.ts";
-import { silentLogger } from "../../../../src/lib/base/logger.ts";
 import { createPrng } from "../../../../src/lib/base/prng.ts";
+import { guardStorage } from "../../../../src/lib/disk/storage-error.ts";
 import { applyCatalog } from "../../../../src/machine/apply.ts";
 import { restoreChunk } from "../../../../src/machine/snapshot.ts";
 import { createState, type MachineState } from "../../../../src/machine/state.ts";
@@ -15,6 +13,7 @@ import { encodeBackup, StateFileReader } from "../../../../src/recovery/backup-f
 import { VirtualProcess } from "../../../../src/testing/failover/virtual-process.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
 import { TestCluster } from "../../../../src/testing/index.ts";
+import { appendFeed } from "../../../support/disk/bare-archive.ts";
 import { property } from "../../../support/property.ts";
 import { Reached } from "../../../support/reached.ts";
 
@@ -80,21 +79,9 @@ property(
         cluster.node(id).parts.application.machines.get(name)?.machine ?? expect.fail(name);
       let disk = new FaultyDisk();
       const archive = (id: number, signal: AbortSignal) => {
-        const { reads } = cluster.node(id).parts.application;
-        const parts = {
-          reads,
-          log: cluster.node(id).log,
-          disk,
-          signal,
-          logger: silentLogger,
-          deadlineMs: 60_000,
-          backlog: new Backlog(() => 2 ** 30),
-          segmentBytes: 3_000,
-        };
-        return Promise.all(
-          NAMES.map((name) =>
-            writeArchive("/archive", { ...parts, machine: findMachine(id, name) }),
-          ),
+        const options = { directory: "/archive", disk, signal, segmentBytes: 3_000 };
+        return guardStorage("/archive", () =>
+          Promise.all(NAMES.map((name) => appendFeed(cluster.node(id), name, options))),
         );
       };
       const failures: string[] = [];

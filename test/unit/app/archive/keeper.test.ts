@@ -1,4 +1,4 @@
-/** The option `archive`, `node.archive` and restores to a point, in virtual time. */
+/** The option `archive` and restores to a point, in virtual time. */
 import { describe, expect, test } from "vitest";
 import { listBases } from "../../../../src/app/archive/files/base-list.ts";
 import { toBasePath } from "../../../../src/app/archive/files/bases.ts";
@@ -29,6 +29,7 @@ import {
   stall,
   start,
 } from "../../../support/disk/archiving-cluster.ts";
+import { appendFeed } from "../../../support/disk/bare-archive.ts";
 
 const DAMAGE = {
   removed: (disk: FaultyDisk, path: string) => disk.remove(path),
@@ -181,20 +182,6 @@ describe.each([
     expect(await listChanges(disk)).toHaveLength(1 + keys.length);
     expect(await restoreKeys(disk)).toEqual([[0, ...keys], []]);
   });
-
-  test("are kept by node.archive", async () => {
-    await using run = await start({ archivers: [] });
-    const node = run.cluster.node(1);
-    await run.put("a", 0);
-    const backup = await run.backUp();
-    await node.archive("a", { directory: ARCHIVE, signal: AbortSignal.abort() });
-    const resume = stall(run.disk);
-    const running = node.archive("a", { directory: ARCHIVE, signal: AbortSignal.abort() });
-    for (const key of keys) await run.put("a", key, bytes);
-    resume();
-    await running;
-    expect(await restoreKeys(run.disk, undefined, backup())).toEqual([[0, ...keys], []]);
-  });
 });
 
 describe("the directory", () => {
@@ -276,7 +263,7 @@ describe("the directory", () => {
     await run.put("a", 1);
     const backup = await run.backUp();
     await run.put("a", 2);
-    await cluster.node(1).archive("a", { directory: ARCHIVE, signal: AbortSignal.abort() });
+    await appendFeed(cluster.node(1), "a", { directory: ARCHIVE, disk });
     const old = await run.findSegment();
     await run.put("a", 3); // No archiver is running.
     run.archivers.push(1);
@@ -364,32 +351,6 @@ describe("close()", () => {
     const startedAt = run.cluster.now;
     await run.cluster.node(1).close();
     expect(run.cluster.now - startedAt).toBeLessThan(6_000);
-  });
-});
-
-describe("node.archive", () => {
-  test.each(Object.entries(DAMAGE))("reports a segment that was %s", async (_, damage) => {
-    await using run = await start({ archivers: [] });
-    const node = run.cluster.node(1);
-    const ended = node.archive("a", { directory: ARCHIVE }).catch((error: unknown) => error);
-    await run.put("a", 1);
-    await damage(run.disk, await run.findSegment());
-    await run.put("a", 2);
-    expect(await ended).toMatchObject({ code: "TSO_STORAGE" });
-    expect(node.status().problems.join()).toContain("node.archive has stopped for machine a");
-  });
-
-  test("keeps a command that is larger than the feed's retention", async () => {
-    await using run = await start({ archivers: [] });
-    await run.put("a", 1);
-    const backup = await run.backUp();
-    const node = run.cluster.node(1);
-    const running = node.archive("a", { directory: ARCHIVE });
-    await run.put("a", 2);
-    await run.put("a", 3, 5 * feed.retentionBytes);
-    await node.close();
-    await running;
-    expect(await restoreKeys(run.disk, undefined, backup())).toEqual([[1, 2, 3], []]);
   });
 });
 
@@ -595,7 +556,6 @@ test.each([
   [{ archive: { directory: ARCHIVE, keepDays: 0 } }, "keepDays is 0"],
   [{ archive: { directory: ARCHIVE, keepDays: "7" } }, "keepDays is '7'"],
   [{ archive: { directory: "/data/archive" } }, "overlaps the data directory"],
-  [{ archive: { directory: ARCHIVE }, replication: "inputs" }, "cannot be combined"],
 ])("the options %j are refused", (given, message) => {
   const options = { directory: "/data", machines, ...given } as NodeOptions;
   expect(() => resolveOptions(options)).toThrow(message);

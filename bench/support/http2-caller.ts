@@ -3,6 +3,7 @@
  * client library here. Requests are encoded once, and replies are not decoded.
  */
 
+import { checkHostPort } from "../../src/lib/base/host-port.ts";
 import { ClientSocket } from "../../src/lib/grpc/client-socket.ts";
 import { requestBlock } from "../../src/lib/grpc/core/request-block.ts";
 import { dial } from "../../src/lib/net/dial.ts";
@@ -50,9 +51,7 @@ export function http2Method(address: string, path: string): Http2Method {
 }
 
 function connect(address: string): Promise<ClientSocket> {
-  const at = address.lastIndexOf(":");
-  const host = address.slice(0, at);
-  const port = Number(address.slice(at + 1));
+  const { host, port } = checkHostPort("the address", address);
   return new Promise((resolve, reject) => {
     dial({ host, port, tls: undefined, proxy: undefined }, (result) => {
       if (result.type === "failed") return reject(new Error(`${address}: ${result.details}`));

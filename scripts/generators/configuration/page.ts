@@ -33,7 +33,8 @@ otherwise. A flag overrides the environment, which overrides the file. Options a
 An unknown file key is an error, and an unknown \`TSORACLE_\` variable causes a warning.
 
 In the file and the environment, a switch is \`true\` or \`false\`, and a list is one string with
-commas. Durations are integers with a unit, such as \`250ms\` or \`30d\`.
+commas. Durations are integers with a unit, such as \`250ms\` or \`30d\`. An address is
+\`HOST:PORT\`, with an IPv6 host in brackets, such as \`[::1]:50551\`.
 
 Save the configuration file, and every other text file that tsoracle reads, as UTF-8 or as UTF-16 with a byte
 order mark. A file in another encoding, such as Latin-1, is refused.

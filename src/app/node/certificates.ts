@@ -2,7 +2,7 @@
 import { resolve } from "node:path";
 import { kindOf } from "../../lib/base/encoding/bytes.ts";
 import { invalidOption } from "../../lib/base/errors.ts";
-import { hostOf } from "../../lib/net/host.ts";
+import { checkHostPort } from "../../lib/base/host-port.ts";
 import {
   type PemFile,
   type ReloadableTls,
@@ -52,7 +52,7 @@ export async function readPeerTls(
     key: resolveFile("peerTls.keyFile", given.keyFile),
     ca: resolveFile("peerTls.caFile", given.caFile),
   };
-  return readPeerFiles(files, hostOf(address));
+  return readPeerFiles(files, checkHostPort("the peer address", address).host);
 }
 
 /** @throws OracleError TSO_INVALID_OPTION */

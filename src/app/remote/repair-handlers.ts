@@ -7,10 +7,10 @@ import type {
   RevertRequest,
   RevertResult,
 } from "../../lib/gen/tsoracle/node/v1/node.ts";
+import { isLoopback } from "../../lib/net/loopback.ts";
 import { encodeValue } from "../../machine/encoding/values.ts";
 import { formatValue } from "../../machine/json/format.ts";
 import { parseValue } from "../../machine/json/parse.ts";
-import { isLoopback } from "../../paxos/transport/address-kinds.ts";
 import type { User } from "../../server/access/user.ts";
 import type { ListenOptions } from "../../server/server.ts";
 import type { RepairHandlers } from "../../server/shared/options.ts";

@@ -4,8 +4,7 @@ import { types } from "node:util";
 import { invalidOption, isError } from "../../lib/base/errors.ts";
 import type { Field } from "../../lib/grpc/core/service.ts";
 import type { Endpoint } from "../../lib/net/endpoint.ts";
-import { bareHost } from "../../lib/net/host.ts";
-import { isLoopbackHost } from "../../lib/net/loopback.ts";
+import { isLoopback } from "../../lib/net/loopback.ts";
 import { runDetached } from "../../lib/platform/context.ts";
 
 /** A token, or a function that returns the current one. */
@@ -77,10 +76,6 @@ export function createTokenHeaders(source: TokenSource): () => readonly Field[] 
     }
     return headers;
   };
-}
-
-function isLoopback(endpoint: Endpoint): boolean {
-  return isLoopbackHost(bareHost(endpoint.slice(0, endpoint.lastIndexOf(":"))));
 }
 
 function callSource(source: () => unknown): unknown {

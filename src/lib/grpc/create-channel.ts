@@ -1,4 +1,5 @@
 import { messageOf } from "../base/errors.ts";
+import { checkHostPort } from "../base/host-port.ts";
 import { VERSION } from "../base/version.ts";
 import type { Endpoint } from "../net/endpoint.ts";
 import { type HttpProxy, proxyFor } from "../net/proxy.ts";
@@ -28,14 +29,13 @@ export function createChannel(
  * direct connection then fails, its error mentions the ignored setting.
  */
 export function resolveRoute(endpoint: Endpoint, tls: ClientSecurity | undefined): Route {
-  const colon = endpoint.lastIndexOf(":");
-  const address = { host: endpoint.slice(0, colon), port: Number(endpoint.slice(colon + 1)) };
+  const { host, port } = checkHostPort("endpoint", endpoint);
   let proxy: HttpProxy | undefined;
   let note = "";
   try {
-    proxy = proxyFor(address, process.env);
+    proxy = proxyFor({ host, port }, process.env);
   } catch (error) {
     note = ` (directly: ${messageOf(error)})`;
   }
-  return { ...address, tls, proxy, note };
+  return { host, port, tls, proxy, note };
 }

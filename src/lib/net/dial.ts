@@ -1,7 +1,7 @@
 /** Opens connections: TCP, optionally through a proxy, and optionally with TLS. */
 import type { Socket } from "node:net";
+import { formatHostPort } from "../base/host-port.ts";
 import { connectToAny } from "./addresses.ts";
-import { bareHost, hostPort } from "./host.ts";
 import { lookups } from "./lookup.ts";
 import type { DialStep } from "./overdue.ts";
 import type { HttpProxy } from "./proxy.ts";
@@ -10,7 +10,7 @@ import { type ClientSecurity, serverNames } from "./tls.ts";
 import { nodeTls } from "./tls-modules.ts";
 
 export interface DialOptions {
-  /** A name or an address. An IPv6 address may have brackets. */
+  /** A name or an address. An IPv6 address has no brackets. */
   readonly host: string;
   readonly port: number;
   /** `undefined` for a connection without TLS. */
@@ -47,7 +47,7 @@ export function dial(
   { host, port, tls, proxy, isHttp1 = false, onStep, isBackground = false }: DialOptions,
   done: (result: Dialled) => void,
 ): () => void {
-  const proxyName = proxy === undefined ? "" : `proxy ${hostPort(proxy)}`;
+  const proxyName = proxy === undefined ? "" : `proxy ${formatHostPort(proxy)}`;
   /** The party that the socket is currently talking to, for error messages. */
   let remote: "proxy" | "server" = proxy === undefined ? "server" : "proxy";
   let hasEnded = false;
@@ -117,7 +117,7 @@ export function dial(
     passProxy(proxy);
   };
 
-  let cancelStep = lookups.request(bareHost(proxy?.host ?? host), (found) => {
+  let cancelStep = lookups.request(proxy?.host ?? host, (found) => {
     if (found.type === "failed") return onError(found.error);
     onStep?.("tcp");
     cancelStep = connectToAny(found.addresses, proxy?.port ?? port, (result) => {
@@ -134,6 +134,9 @@ export function dial(
 }
 
 // Tunnelling through an HTTP proxy with the CONNECT method (RFC 9110, section 9.3.6).
+// `http.request` cannot read the response. For this method, it takes an interim 1xx response for
+// the final one, and rejects a 200 that has both Transfer-Encoding and Content-Length, although a
+// client must ignore them.
 
 export type ConnectAnswer =
   | { readonly type: "incomplete" }
@@ -160,7 +163,7 @@ export function openTunnel(
   target: { readonly host: string; readonly port: number },
   done: (answer: Exclude<ConnectAnswer, { type: "incomplete" }>) => void,
 ): void {
-  const name = hostPort(target);
+  const name = formatHostPort(target);
   const credentials =
     authorization === undefined ? "" : `Proxy-Authorization: ${authorization}\r\n`;
   socket.write(`CONNECT ${name} HTTP/1.1\r\nHost: ${name}\r\n${credentials}\r\n`);

@@ -1,4 +1,5 @@
 import { invalidOption } from "../base/errors.ts";
+import { parseHostPort } from "../base/host-port.ts";
 
 /**
  * A node's address as `host:port`. It is in lower case and has no scheme, so that addresses can be
@@ -13,8 +14,9 @@ export interface ParsedEndpoint {
 }
 
 const TEXT_MAX = 300; // a DNS name has at most 253 characters
-const FORM =
-  /^(?:(https?):\/\/)?((?:[a-z0-9](?:[a-z0-9._-]*[a-z0-9])?\.?)|\[[0-9a-f:.]+\]):(\d{1,5})$/;
+const SCHEMES = ["http", "https"] as const;
+/** An endpoint can come from a server's hint, and is copied into HTTP headers without escaping. */
+const PLAIN_HOST = /^(?:[a-z0-9](?:[a-z0-9._-]*[a-z0-9])?\.?|\[[0-9a-f:.]+\])$/;
 
 /**
  * Parses `host:port` or `[ipv6]:port`, with or without `http://` or `https://`. Returns `undefined`
@@ -22,12 +24,13 @@ const FORM =
  */
 export function parseEndpoint(text: string): ParsedEndpoint | undefined {
   if (text.length > TEXT_MAX) return undefined;
-  const [, scheme, host, port] = FORM.exec(text.toLowerCase()) ?? [];
-  if (host === undefined || Number(port) < 1 || Number(port) > 65_535) return undefined;
-  return {
-    endpoint: `${host}:${Number(port)}`,
-    scheme: scheme === "http" || scheme === "https" ? scheme : undefined,
-  };
+  const lower = text.toLowerCase();
+  const scheme = SCHEMES.find((each) => lower.startsWith(`${each}://`));
+  const parsed = parseHostPort(scheme === undefined ? lower : lower.slice(`${scheme}://`.length));
+  if (parsed.status === "invalid") return undefined;
+  const { writtenHost, port } = parsed;
+  if (port === 0 || !PLAIN_HOST.test(writtenHost)) return undefined;
+  return { endpoint: `${writtenHost}:${port}`, scheme };
 }
 
 /**

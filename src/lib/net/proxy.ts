@@ -3,7 +3,8 @@
 import { BlockList, isIP } from "node:net";
 import { unescape as percentDecoded } from "node:querystring";
 import { invalidOption, type OracleError } from "../base/errors.ts";
-import { bareHost } from "./host.ts";
+import { bareHost, isWildcardHost } from "../base/host-port.ts";
+import { isLoopbackHost } from "./loopback.ts";
 
 export interface HttpProxy {
   /** An IPv6 address has no brackets. */
@@ -63,18 +64,9 @@ function canonical(host: string): string {
   return bareHost(url).replace(/\.$/, "");
 }
 
-const thisMachine = new BlockList(); // it also matches IPv4-mapped IPv6 addresses
-thisMachine.addSubnet("127.0.0.0", 8);
-thisMachine.addAddress("::1", "ipv6");
-// Connecting to the unspecified address also reaches this machine.
-thisMachine.addAddress("0.0.0.0");
-thisMachine.addAddress("::", "ipv6");
-
+/** Connecting to a wildcard address also reaches this machine. */
 function isThisMachine(host: string): boolean {
-  const family = isIP(host);
-  return family === 0
-    ? /(^|\.)localhost$/.test(host)
-    : thisMachine.check(host, family === 4 ? "ipv4" : "ipv6");
+  return isLoopbackHost(host) || isWildcardHost(host) || host.endsWith(".localhost");
 }
 
 /**

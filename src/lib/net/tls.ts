@@ -4,7 +4,6 @@ import { isIP } from "node:net";
 import type { SecureContext } from "node:tls";
 import { invalidOption } from "../base/errors.ts";
 import { findFlaw, loadTls, type TlsSet, type TlsUse } from "./certificates.ts";
-import { bareHost } from "./host.ts";
 import { isClosedByPeer, type Remedies, reasonOf } from "./reasons.ts";
 
 export interface ClientTls {
@@ -100,8 +99,8 @@ export interface ServerNames {
   readonly sent: string | undefined;
 }
 
-/** `host` may have brackets. */
+/** @param host A name, or an IP address without brackets. */
 export function serverNames(host: string, serverName: string | undefined): ServerNames {
-  const checked = (serverName ?? bareHost(host)).replace(/\.$/, "");
+  const checked = (serverName ?? host).replace(/\.$/, "");
   return { checked, sent: isIP(checked) === 0 ? checked : undefined };
 }

@@ -1,7 +1,9 @@
 /** Checks a member's new address before the leader proposes it (rule M7). */
+
+import { isWildcard } from "../../lib/base/host-port.ts";
+import { isLoopback } from "../../lib/net/loopback.ts";
 import type { Member } from "../core/model/configuration.ts";
 import { isAddress } from "../forming/member-list.ts";
-import { isLoopback, isUnspecified } from "../transport/address-kinds.ts";
 import type { PeerTransport } from "../transport/transport.ts";
 
 export type AddressCheck =
@@ -29,7 +31,7 @@ export async function probeAddress(
   }
   // The leader may be able to reach a loopback address even though no other machine can.
   const isLocal = isLoopback(address) && !members.some((each) => isLoopback(each.address));
-  if (isUnspecified(address) || (isLocal && members.length > 1)) {
+  if (isWildcard(address) || (isLocal && members.length > 1)) {
     return wrong(`other machines cannot reach node ${id} at ${address}: use its own host`);
   }
   const listener = await transport.whoListens?.(address, { node: id, storageId });

@@ -2,6 +2,7 @@
 
 import { createServer, type Server } from "node:net";
 import { invalidOption, messageOf } from "../../lib/base/errors.ts";
+import { checkHostPort } from "../../lib/base/host-port.ts";
 
 export interface Port {
   /** HOST:PORT, with the actual port if port 0 was requested. */
@@ -14,17 +15,13 @@ const CONNECTIONS_MAX = 1_024;
 
 /** @throws OracleError TSO_INVALID_OPTION if the address is not valid, or not available. */
 export async function openPort(listen: string): Promise<Port> {
-  const [, host = "", port = ""] = /^(\S+):(\d{1,5})$/.exec(listen) ?? [];
-  if (host === "") throw invalidOption(`listen "${listen}" is not HOST:PORT`);
+  const { host, writtenHost, port } = checkHostPort("listen", listen);
   const server = createServer({ noDelay: true });
   server.maxConnections = CONNECTIONS_MAX;
   try {
     await new Promise<void>((resolve, reject) => {
       server.once("error", reject);
-      server.listen(
-        { host: host.replace(/^\[(.*)\]$/, "$1"), port: Number(port), exclusive: true },
-        resolve,
-      );
+      server.listen({ host, port, exclusive: true }, resolve);
     });
   } catch (error) {
     throw invalidOption(`cannot listen on ${listen}: ${messageOf(error)}`, { cause: error });
@@ -33,7 +30,7 @@ export async function openPort(listen: string): Promise<Port> {
   server.on("error", () => undefined);
   const bound = server.address();
   return {
-    address: `${host}:${bound !== null && typeof bound === "object" ? bound.port : ""}`,
+    address: `${writtenHost}:${bound !== null && typeof bound === "object" ? bound.port : ""}`,
     server,
   };
 }

@@ -2,6 +2,8 @@
  * `tsoracle.admin.v1.MembershipAdmin`, for tools written for Rust tsoracle. The service is
  * read-only. It answers a request for a change with the `tsoracle` command to run instead.
  */
+
+import { parseHostPort } from "../../lib/base/host-port.ts";
 import {
   ActivateFormatRequest,
   AddLearnerRequest,
@@ -137,9 +139,10 @@ function joinAddresses(addresses: readonly string[]): string {
   return addresses.length === 0 ? "HOST:PORT,..." : addresses.join(",");
 }
 
-/** Returns an untrusted address from the request if it is well-formed, or else a placeholder. */
+/** Returns an untrusted address if it is safe to show in a command line, or else a placeholder. */
 function sanitizeAddress(address: string): string {
-  return /^[\w.:[\]-]{1,255}:\d{1,5}$/.test(address) ? address : "HOST:PORT";
+  const isSafe = /^[\w.:[\]-]{1,261}$/.test(address);
+  return isSafe && parseHostPort(address).status === "valid" ? address : "HOST:PORT";
 }
 
 function toLeaderFields({ leader }: LogStatus): {

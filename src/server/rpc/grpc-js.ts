@@ -7,6 +7,7 @@ import type {
   sendUnaryData,
   UntypedServiceImplementation,
 } from "@grpc/grpc-js";
+import { bareHost } from "../../lib/base/host-port.ts";
 import {
   type Caller,
   type Field,
@@ -16,7 +17,6 @@ import {
 } from "../../lib/grpc/core/service.ts";
 import type { Status } from "../../lib/grpc/core/status.ts";
 import { readCertificate } from "../../lib/grpc/remote.ts";
-import { bareHost } from "../../lib/net/host.ts";
 import { isLoopbackHost } from "../../lib/net/loopback.ts";
 import { runDetached } from "../../lib/platform/context.ts";
 
@@ -113,6 +113,7 @@ function readCaller(call: ServerUnaryCall<Buffer, Buffer>): Caller {
   };
   // Older releases of grpc-js lack this method. Their connections count as unencrypted.
   const context = call.getAuthContext?.();
+  // This is not HOST:PORT, because grpc-js can omit the brackets of an IPv6 address.
   const address = bareHost(call.getPeer().replace(/:\d+$/, ""));
   return {
     authorization: read("authorization"),

@@ -1,4 +1,6 @@
 /** Lends connections to the leader of the topic's partition, and looks it up again after a failure. */
+
+import { formatHostPort } from "../../../lib/base/host-port.ts";
 import type { Brokers } from "./brokers.ts";
 import { type Address, type Connection, describeFailure } from "./client.ts";
 
@@ -62,7 +64,7 @@ export class Partition {
   /** Forgets a leader that has failed, and returns the error to report. */
   onFailure(leader: Leader, cause: unknown): Error {
     this.forget(leader);
-    return new Error(`broker ${leader.host}:${leader.port}: ${describeFailure(cause)}`, { cause });
+    return new Error(`broker ${formatHostPort(leader)}: ${describeFailure(cause)}`, { cause });
   }
 
   /** Makes the next request look the leader up, unless that has happened since `leader` was found. */

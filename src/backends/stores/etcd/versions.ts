@@ -1,7 +1,7 @@
 /** The known bugs of etcd releases, and detection of a member's version. */
 import { request } from "node:http";
+import { formatHostPort } from "../../../lib/base/host-port.ts";
 import { type DialOptions, dial } from "../../../lib/net/dial.ts";
-import { hostPort } from "../../../lib/net/host.ts";
 
 export type Version = readonly [major: number, minor: number, patch: number];
 
@@ -72,7 +72,7 @@ export function fetchVersion(
       const { socket } = dialled;
       cancel = () => socket.destroy();
       socket.on("error", end);
-      const options = { path: "/version", headers: { host: hostPort(route) } };
+      const options = { path: "/version", headers: { host: formatHostPort(route) } };
       request({ ...options, createConnection: () => socket }, (response) => {
         response.on("error", end).on("end", end);
         response.on("data", (part: Buffer) => {

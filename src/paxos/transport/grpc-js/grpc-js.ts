@@ -8,6 +8,7 @@ import {
   Server,
   ServerCredentials,
 } from "@grpc/grpc-js";
+import { checkHostPort } from "../../../lib/base/host-port.ts";
 import { withConnect } from "../../../lib/grpc/connections.ts";
 import type { Authentication } from "../http2/acceptor.ts";
 import type { DialSecurity } from "../http2/dial.ts";
@@ -82,9 +83,9 @@ function createCredentials(
 ): ChannelCredentials {
   const plain = ChannelCredentials.createInsecure();
   if (context === undefined) return plain;
-  const host = address.slice(0, address.lastIndexOf(":"));
   return withConnect(plain, (socket) => {
     return new Promise((resolve, reject) => {
+      const { host } = checkHostPort("the peer address", address);
       const secured = securePeer(socket, host, context, (result) => {
         if (result.status === "secured") resolve({ socket: secured, secure: true });
         else reject(new Error(result.reason));

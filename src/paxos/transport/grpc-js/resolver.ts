@@ -1,8 +1,9 @@
 /** Makes grpc-js use the shared lookups. Its own resolver starts a lookup for every channel. */
 import { type ChannelOptions, experimental, status } from "@grpc/grpc-js";
-import { bareHost } from "../../../lib/net/host.ts";
+import { parseHostPort, toUrlHost } from "../../../lib/base/host-port.ts";
 import { type LookupResult, lookups } from "../../../lib/net/lookup.ts";
 import { reasonOf } from "../../../lib/net/reasons.ts";
+import { nextTick } from "../../../lib/platform/timers.ts";
 
 /** The scheme of a target whose path is HOST:PORT. */
 export const PEER_SCHEME = "tsoracle-peer";
@@ -11,8 +12,7 @@ export const ON_RESOLVED = "tsoracle.on_resolved";
 
 /** Resolves only once, because a channel serves a single connection attempt. */
 class PeerResolver implements experimental.Resolver {
-  readonly #host: string;
-  readonly #port: number;
+  readonly #address: string;
   readonly #listener: experimental.ResolverListener;
   readonly #onResolved: (() => void) | undefined;
   #cancel: (() => void) | undefined;
@@ -22,34 +22,44 @@ class PeerResolver implements experimental.Resolver {
     listener: experimental.ResolverListener,
     options: ChannelOptions,
   ) {
-    const colon = path.lastIndexOf(":");
-    this.#host = bareHost(path.slice(0, colon));
-    this.#port = Number(path.slice(colon + 1));
+    this.#address = path;
     this.#listener = listener;
     this.#onResolved = options[ON_RESOLVED];
   }
 
+  /** grpc-js builds a URL from the result. */
   static getDefaultAuthority({ path }: experimental.GrpcUri): string {
-    return path;
+    const parsed = parseHostPort(path);
+    return parsed.status === "valid" ? `${toUrlHost(parsed.host)}:${parsed.port}` : path;
   }
 
   updateResolution(): void {
-    this.#cancel ??= lookups.request(this.#host, (result) => this.#onResult(result));
+    const parsed = parseHostPort(this.#address);
+    if (parsed.status === "invalid") {
+      // grpc-js does not allow a resolver to call its listener synchronously.
+      nextTick(() => this.#fail(`its address is not HOST:PORT: ${parsed.problem}`));
+      return;
+    }
+    this.#cancel ??= lookups.request(parsed.host, (result) => this.#onResult(result, parsed.port));
   }
 
   destroy(): void {
     this.#cancel?.();
   }
 
-  #onResult(result: LookupResult): void {
+  #onResult(result: LookupResult, port: number): void {
     if (result.type === "failed") {
-      const error = { code: status.UNAVAILABLE, details: reasonOf(result.error) };
-      this.#listener(experimental.statusOrFromError(error), {}, null, "");
+      this.#fail(reasonOf(result.error));
       return;
     }
     this.#onResolved?.();
-    const endpoints = result.addresses.map((host) => ({ addresses: [{ host, port: this.#port }] }));
+    const endpoints = result.addresses.map((host) => ({ addresses: [{ host, port }] }));
     this.#listener(experimental.statusOrFromValue(endpoints), {}, null, "");
+  }
+
+  #fail(details: string): void {
+    const error = { code: status.UNAVAILABLE, details };
+    this.#listener(experimental.statusOrFromError(error), {}, null, "");
   }
 }
 

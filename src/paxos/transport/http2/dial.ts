@@ -2,6 +2,7 @@
 import type { Socket } from "node:net";
 import type { SecureContext } from "node:tls";
 import { domainToASCII } from "node:url";
+import { type HostPort, type ParsedHostPort, parseHostPort } from "../../../lib/base/host-port.ts";
 import { VERSION } from "../../../lib/base/version.ts";
 import type { CallEnd } from "../../../lib/grpc/core/client-call.ts";
 import { ClientConnection } from "../../../lib/grpc/core/client-connection.ts";
@@ -57,8 +58,7 @@ const MALFORMED: readonly number[] = [
 
 export class Http2Dial implements PeerStream {
   readonly #options: Http2DialOptions;
-  readonly #host: string;
-  readonly #port: number;
+  readonly #address: ParsedHostPort;
   readonly #room = new FrameRoom();
   /** The frames to resend on a second attempt, or `undefined` once the peer has responded. */
   #early: (readonly Uint8Array[])[] | undefined = [];
@@ -74,9 +74,7 @@ export class Http2Dial implements PeerStream {
 
   constructor(options: Http2DialOptions) {
     this.#options = options;
-    const at = options.address.lastIndexOf(":");
-    this.#host = options.address.slice(0, at);
-    this.#port = Number(options.address.slice(at + 1));
+    this.#address = parseHostPort(options.address);
     this.#connect(options.security);
   }
 
@@ -102,32 +100,37 @@ export class Http2Dial implements PeerStream {
   }
 
   #connect(security: DialSecurity | undefined): void {
+    const address = this.#address;
+    if (address.status === "invalid") {
+      const reason = `its address is not HOST:PORT: ${address.problem}`;
+      return nextTick(() => this.#fail({ reason }, undefined));
+    }
     const onStep = (step: DialStep): void => this.#options.handler.onStep?.(step);
     onStep("lookup");
     this.#cancel = dial(
-      { host: this.#host, port: this.#port, tls: undefined, proxy: undefined, onStep },
+      { host: address.host, port: address.port, tls: undefined, proxy: undefined, onStep },
       (result) => {
         if (result.type === "failed") {
           const refused = result.cause !== undefined && isRefusedConnection(result.cause);
           return this.#fail({ reason: result.details, refused }, undefined);
         }
-        if (security === undefined) this.#open(result.socket, undefined);
-        else this.#secure(result.socket, security);
+        if (security === undefined) this.#open(result.socket, address, undefined);
+        else this.#secure(result.socket, address, security);
       },
     );
   }
 
-  #secure(socket: Socket, security: DialSecurity): void {
+  #secure(socket: Socket, address: HostPort, security: DialSecurity): void {
     this.#options.handler.onStep?.("tls");
-    const secured = securePeer(socket, this.#host, security.context, (result) => {
-      if (result.status === "secured") return this.#open(secured, security);
+    const secured = securePeer(socket, address.host, security.context, (result) => {
+      if (result.status === "secured") return this.#open(secured, address, security);
       this.#isTlsFailure = result.isTlsFailure;
       this.#fail(result, security);
     });
     this.#cancel = () => secured.destroy();
   }
 
-  #open(socket: Socket, security: DialSecurity | undefined): void {
+  #open(socket: Socket, { writtenHost }: HostPort, security: DialSecurity | undefined): void {
     const { settings, handler } = this.#options;
     handler.onStep?.("greeting");
     const connection = new ClientConnection({
@@ -142,7 +145,7 @@ export class Http2Dial implements PeerStream {
     });
     const head = requestBlock({
       isSecure: security !== undefined,
-      authority: domainToASCII(this.#host) || this.#host,
+      authority: domainToASCII(writtenHost) || writtenHost,
       path: CONNECT_PATH,
       userAgent: `tsoracle-node/${VERSION}`,
     });

@@ -57,7 +57,7 @@ test.each([
   ["a.example", undefined, { checked: "a.example", sent: "a.example" }],
   ["a.example.", undefined, { checked: "a.example", sent: "a.example" }],
   ["10.0.0.1", undefined, { checked: "10.0.0.1", sent: undefined }],
-  ["[fd00::1]", undefined, { checked: "fd00::1", sent: undefined }],
+  ["fd00::1", undefined, { checked: "fd00::1", sent: undefined }],
   ["10.0.0.1", "a.example", { checked: "a.example", sent: "a.example" }],
   ["a.example", "10.0.0.1", { checked: "10.0.0.1", sent: undefined }],
 ])("derives the TLS names for %s with the serverName %s", (host, serverName, expected) =>

@@ -13,6 +13,10 @@ describe("the answer to CONNECT", () => {
     ["HTTP/1.1 200 OK\r\nA: b\r\n", { type: "incomplete" }],
     ["HTTP/1.1 200 OK\r\n\r\n", { type: "open", rest: "" }],
     ["HTTP/1.0 200\r\nContent-Length: 3\r\n\r\nabc\r\n\r\n", { type: "open", rest: "abc\r\n\r\n" }],
+    [
+      "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nContent-Length: 0\r\n\r\nabc",
+      { type: "open", rest: "abc" },
+    ],
     ["HTTP/1.1 204 Fine\r\n\r\n", { type: "open", rest: "" }],
     ["HTTP/1.1 100 Continue\r\n\r\n", { type: "incomplete" }],
     ["HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\n\r\nx", { type: "open", rest: "x" }],

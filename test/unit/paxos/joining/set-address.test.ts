@@ -76,6 +76,7 @@ test("M7: a node of another cluster is refused, although it has the same id", as
 test.each([
   ["nowhere", /is not HOST:PORT/],
   ["0.0.0.0:7000", /other machines cannot reach/],
+  ["[::0]:7000", /other machines cannot reach/],
   ["localhost:7000", /other machines cannot reach/],
 ])("M7: %s is refused for a member that is down", async (address, detail) => {
   await stop(follower);

@@ -171,6 +171,8 @@ test("round trips above the election timeout are reported", async () => {
   await using cluster = await TestCluster.start({ seed: 1, machines: {}, linkDelayMs: 600 });
   await cluster.pass(2 * LASTED_MS);
   for (const id of cluster.ids) expect(listCodes(cluster, id)).toContain("links-slow");
+  // Each leader hands over in turn, and on these links no node serves for seconds afterwards.
+  await cluster.serves();
   expect(readStatus(cluster).health).toBe("degraded");
 });
 

@@ -1,10 +1,12 @@
 /** The caller of a change, and the format that stores it. */
 import { expect, test } from "vitest";
 import { FORMATS } from "../../../../src/lib/base/member-formats.ts";
+import { CURSOR_COMMAND } from "../../../../src/machine/built-ins/cursors.ts";
 import { itemCodec } from "../../../../src/machine/feed.ts";
 import { roundCodec } from "../../../../src/machine/round.ts";
 import { encodeState, restoreChunk } from "../../../../src/machine/snapshot.ts";
 import { createState } from "../../../../src/machine/state.ts";
+import { createInactive } from "../../../../src/machine/transaction.ts";
 import fixture from "../../../fixtures/formats/audit.json" with { type: "json" };
 import { bank, startBank } from "../../../support/bank.ts";
 import { fromHex, toHex } from "../../../support/decoding.ts";
@@ -55,6 +57,17 @@ test("the active commands have the marks by which 0.11.0 records callers and del
   await run.set({ x: 1 });
   const { state } = run.cluster.node(1).parts.application.findMachine("a").machine;
   expect(state.active.commands).toEqual(expect.arrayContaining(["#format=9", "#format=10"]));
+});
+
+test("a built-in command that a leader of 0.11.0 refuses is explained", async () => {
+  await using run = await startBank();
+  const hosted = run.cluster.node(1).parts.application.findMachine("a");
+  const call = { serial: 1, command: CURSOR_COMMAND, input: new Uint8Array() };
+  const failure = createInactive("a", call.command);
+  expect(hosted.toError(call, failure)).toMatchObject({
+    code: "TSO_NOT_ACTIVE",
+    detail: expect.stringContaining("must first hear from every member"),
+  });
 });
 
 test("a correction works while a member is down, even if the others have restarted since", async () => {

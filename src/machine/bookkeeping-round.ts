@@ -20,8 +20,7 @@ export interface BookkeepingWrite {
 }
 
 /**
- * Returns a round with the effects of a bookkeeping command. They bypass the feed, and every
- * release from 0.3.0 applies them.
+ * Returns a round with the effects of a bookkeeping command. They bypass the feed.
  * @param clusterId names the round's session, which therefore cannot be that of a disk
  * @param revision the machine's revision before the round, which makes its serial rise
  */

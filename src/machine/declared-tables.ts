@@ -1,8 +1,7 @@
 /**
  * Records which tables the releases of a machine have declared, and recognises a renamed table.
  *
- * The record is one more name in the list of active commands, like a feature. Release 0.2.0 reads
- * that list, and its leader merely drops the name, so the record needs no new format.
+ * The record is one more name in the list of active commands, like a feature.
  */
 
 import { type Definition, NAMES_MAX } from "./definition.ts";
@@ -77,7 +76,7 @@ export function findRename(state: StoredTables, release: Definition): RenameFind
   const groups = readRecord(state.active);
   const isRecorded = (...names: string[]) => groups.some((each) => includesAll(each, names));
   const isAdded = (name: string): boolean => {
-    // A leader of release 0.2.0 writes to tables without recording them.
+    // Data of 0.2.0 has tables that were never recorded.
     if (!isRecorded(name)) return !filled.includes(name);
     return lost.some((other) => isRecorded(other) && !isRecorded(name, other));
   };

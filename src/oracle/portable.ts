@@ -49,9 +49,8 @@ const stopped = {
 const running = record<RunningOracle>({ entry: optional(whole()), clusterId: optional(text) });
 
 /**
- * Format 2 marks an export of a running oracle. Earlier releases reject it, because they would
- * import it as if nothing had been granted since. Format 3 is the backup of an application, in
- * `recovery/backup-file.ts`.
+ * Format 2 marks an export of a running oracle, which must not be imported as if nothing had been
+ * granted since. Format 3 is the backup of an application, in `recovery/backup-file.ts`.
  */
 const headCodec = createFormatsCodec<ExportHead>(
   "an exported oracle",
@@ -83,8 +82,8 @@ export function* exportBytes(
 }
 
 /**
- * Omits the reuse time, so that earlier releases can read the copy. It concerns only the servers of
- * the source, which must have stopped before a copy serves.
+ * Omits the reuse time. It concerns only the servers of the source, which must have stopped before
+ * a copy serves.
  */
 export function* selectPortable(changes: Iterable<OracleChange>): Iterable<OracleChange> {
   for (const change of changes) if (change.type !== "reuse") yield change;

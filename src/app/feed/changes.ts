@@ -41,7 +41,7 @@ export interface Change<S extends StateDeclaration = StateDeclaration> {
   readonly command: string;
   /**
    * The authenticated caller, as in `tx.user`. It is absent for a call on a node, without access
-   * rules, and while any member runs release 0.3.0 or earlier.
+   * rules, and in changes that were stored before 0.4.0.
    */
   readonly user?: string;
   /** The reason that was given for a revert or a correction. */

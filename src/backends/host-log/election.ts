@@ -80,10 +80,7 @@ export class HostLogElection {
     if (Number.isFinite(this.#patienceMs)) this.#wait();
   }
 
-  /**
-   * A leader writes a marker in its own epoch only after it has retired. Releases up to 0.7.0 ignore
-   * that marker, and wait for their election timeout.
-   */
+  /** A leader writes a marker in its own epoch only after it has retired. */
   onRecord({ writer, seen, body }: LogRecord): void {
     const { leader, epoch } = this.#context.replica.progress;
     if (body.type === "marker" && writer === leader?.writer && seen.epoch === epoch) {

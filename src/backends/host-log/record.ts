@@ -29,7 +29,7 @@ export type Body =
    * written nothing since `seen.position`.
    */
   | { readonly type: "bid"; readonly node: number; readonly isForced: boolean }
-  /** A marker with messages for the leader of `seen.epoch`. Releases up to 0.6.0 stop at it. */
+  /** A marker with messages for the leader of `seen.epoch`. */
   | { readonly type: "messages"; readonly messages: readonly Uint8Array[] }
   /** Commands of the leader of `seen.epoch`. A heartbeat has none. */
   | { readonly type: "commands"; readonly commands: readonly Uint8Array[] };

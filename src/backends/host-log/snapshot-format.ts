@@ -33,7 +33,7 @@ const fields = {
 };
 const unrecovered = record<Omit<Progress, "generation">>(fields);
 
-/** Only a recovered log needs format 2. Release 0.4.0 refuses it before it appends anything. */
+/** Only a recovered log needs format 2. */
 const progressCodec = createFormatsCodec(
   "the head of a snapshot of a host's log",
   new Map<number, Shape<Progress>>([

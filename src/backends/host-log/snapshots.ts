@@ -283,7 +283,7 @@ export class Snapshots {
   }
 }
 
-/** Nodes of one log read the same entry at each position. Early releases stored no checksum. */
+/** Nodes of one log read the same entry at each position. Old snapshots have no checksum. */
 function checkSameLog(own: Progress, other: Progress): void {
   if (other.position !== own.position || other.crc === undefined || other.crc === own.crc) return;
   throw invalidOption(

@@ -10,10 +10,7 @@ export const FAILURE_CODES = [
   "TSO_LIMIT_REACHED",
 ] as const;
 
-/**
- * The codes that a stored result can have. Only a client session is refused for lack of room.
- * Release 0.2.0 cannot read that code.
- */
+/** The codes that a stored result can have. Only a client session is refused for lack of room. */
 const STORED_CODES = [...FAILURE_CODES, "TSO_OVERLOADED"] as const;
 
 export interface Failure {

@@ -54,7 +54,10 @@ export function measureResult(result: CallResult): number {
 }
 
 export class ClientSessions {
-  /** Whether a session was ever opened, so that every member has had to read their format. */
+  /**
+   * Whether a session was ever opened. Snapshots record this, so that a leader of 0.11.0 continues
+   * to accept clients while a member is down.
+   */
   isUsed = false;
   /** The sessions by ID, in the order of opening. */
   readonly #sessions = new Map<string, ClientSession>();

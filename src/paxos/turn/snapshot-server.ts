@@ -114,7 +114,7 @@ export class SnapshotServer {
 
   /**
    * Whether a peer that was sent the whole snapshot is starting over. The snapshot may then be
-   * damaged: the peer's report may have been lost, or its release may not send one.
+   * damaged, and the peer's report of that may have been lost.
    */
   beginsAgain(from: NodeId, { snapshot, position }: SnapshotRequestMessage): boolean {
     const serving = this.#serving.get(from);

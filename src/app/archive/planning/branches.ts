@@ -9,7 +9,7 @@ import type { Base, BaseMachine } from "../files/bases.ts";
 export function splitArchives(bases: readonly Base[]): readonly (readonly Base[])[] {
   return splitBetween(bases, (base, next) => {
     const isOlder = next.throughMs < base.throughMs;
-    // Release 0.3.0 records no ID.
+    // Archives of 0.3.0 have no ID.
     if (base.history === undefined) return isOlder && next.entry < base.entry;
     if (next.history?.archiveId !== base.history.archiveId) return true;
     // An archive volume that was rolled back continues a base whose successor only its copy has.

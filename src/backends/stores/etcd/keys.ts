@@ -35,7 +35,7 @@ export function holderOf(leader: Leader | undefined): Holder {
   const { endpoint, instance } = leader;
   if (endpoint !== "") return { type: "server", endpoint };
   if (!instance.startsWith(ROLLBACK_MARKER)) return { type: "import" };
-  // The marker and a random ID come first. Earlier releases do not add a reason.
+  // The marker and a random ID come first. An old mark has no reason.
   const reason = instance.split(" ").slice(2).join(" ");
   return { type: "rollback", reason: reason || "a server found an older revision" };
 }

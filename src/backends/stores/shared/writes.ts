@@ -42,7 +42,7 @@ export function buildWrites(
         inHead.set(change.type, change);
         break;
       case "reuse":
-        // Without this entry, the head returns to a format that earlier releases read.
+        // Without this entry, the head returns to the oldest format that can represent it.
         if (change.reuseMs === 0) inHead.delete(change.type);
         else inHead.set(change.type, change);
         break;

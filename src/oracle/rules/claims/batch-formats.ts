@@ -3,8 +3,8 @@
  * encodings of format 3 for a batch of claims with the same key and count, and are converted to
  * format 3 here. Format 5 adds dates, and format 6 adds non-ASCII names.
  *
- * Replicas that run those releases execute the same entries, so this decoder must reject exactly
- * the same inputs as theirs.
+ * A replay must repeat the results that those releases returned, so this decoder must reject
+ * exactly the same inputs as theirs.
  */
 import { decodeUtf8Strict } from "../../../lib/base/encoding/bytes.ts";
 import {

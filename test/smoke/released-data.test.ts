@@ -1,6 +1,6 @@
 /**
- * Data that earlier builds have stored, in folders named by content and format. Every later build
- * opens it, and grants nothing again.
+ * Every later build opens the data that earlier releases have stored, and grants nothing again.
+ * `test/fixtures/released/README.md` says which release wrote each fixture.
  */
 
 import { mkdtempSync, rmSync } from "node:fs";
@@ -8,11 +8,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterEach, expect, test } from "vitest";
+import { startNode } from "../../src/app/index.ts";
 import { openImport } from "../../src/cli/io/input-files.ts";
 import { writeOutput } from "../../src/cli/io/output-files.ts";
 import { OracleClient } from "../../src/client/index.ts";
 import { channel } from "../../src/envelope/channel.ts";
 import { envelope } from "../../src/envelope/envelope.ts";
+import { silentLogger } from "../../src/lib/base/logger.ts";
 import type { ConsensusDriver } from "../../src/oracle/driver.ts";
 import { fileDriver } from "../../src/oracle/drivers/file.ts";
 import { logDriver } from "../../src/oracle/drivers/log.ts";
@@ -23,8 +25,9 @@ import { openWal } from "../../src/paxos/storage/wal.ts";
 import { MemoryNetwork } from "../../src/paxos/transport/memory.ts";
 import { importState } from "../../src/recovery/import.ts";
 import { readStopped } from "../../src/recovery/state/location.ts";
-import { OracleServer } from "../../src/server/index.ts";
+import { OracleServer, type OracleServerOptions } from "../../src/server/index.ts";
 import { unpack } from "../support/disk/unpack.ts";
+import { ledger, readInvoices } from "../support/host-log/defined-ledger.ts";
 
 const FIXTURES = fileURLToPath(new URL("../fixtures/released/", import.meta.url));
 const RELEASED = join(FIXTURES, "oracle-1");
@@ -50,11 +53,15 @@ function emptyDirectory(): string {
   return directory;
 }
 
-async function endpointOf(driver: ConsensusDriver): Promise<string> {
+async function endpointOf(
+  driver: ConsensusDriver,
+  limits?: OracleServerOptions["limits"],
+): Promise<string> {
   const server = await OracleServer.start({
     driver,
     listen: "127.0.0.1:0",
     heartbeatMs: 0,
+    limits,
   });
   cleanups.push(() => server.close({ graceMs: 0 }));
   return server.address ?? "";
@@ -178,6 +185,45 @@ test("reads the directory of a node whose limits were raised and whose address w
   expect(machine.state.limits?.maxKeys).toBe(20_000);
   expect(node.status().members).toMatchObject([{ id: 1, address: "127.0.0.1:37439" }]);
 });
+
+test("reads a node's snapshot and log, and raises the limit that they store", async () => {
+  const driver = await driverOfLoneNode(unpacked("node"), "1=127.0.0.1:21199");
+  cleanups.push(() => driver.close());
+  const endpoint = await endpointOf(driver, { maxKeys: 3 });
+  await expect.poll(() => driver.view().limits?.maxKeys).toBe(3);
+  await expectContinues([endpoint], 471635227478589440n, { invoices: 42n, orders: 7n, third: 0n });
+  await using client = OracleClient.connect(endpoint, { deadlineMs: 60_000 });
+  await expect(client.getSeq("fourth")).rejects.toThrow("cap 3 reached");
+});
+
+test("reads a node's claims and fencing tokens", async () => {
+  const directory = unpacked("node", join(FIXTURES, "0.9.0"));
+  const driver = await driverOfLoneNode(directory, "1=127.0.0.1:21199");
+  cleanups.push(() => driver.close());
+  const endpoint = await endpointOf(driver);
+  await using client = OracleClient.connect(endpoint, { deadlineMs: 60_000 });
+  for (let start = 0n; start < 42n; start++) {
+    expect(await client.getSeq("invoices", 1, { claim: `order-${start}` })).toMatchObject({
+      start,
+    });
+  }
+  const token = await client.withLease("worker", { ifHeld: "wait" }, (lease) => lease.token);
+  expect(token).toBeGreaterThan(1799145625543n);
+  await expectContinues([endpoint], 471635228248244224n, { invoices: 42n, orders: 7n });
+});
+
+test.each(["0.2.0", "0.3.0", "0.9.0"])(
+  "reads an application's directory from %s",
+  async (folder) => {
+    const directory = unpacked("application", join(FIXTURES, folder));
+    await using node = await startNode({ directory, machines: { ledger }, logger: silentLogger });
+    expect(await node.machines.ledger.issue("order-65", { deadlineMs: 60_000 })).toBe(65n);
+    expect(await readInvoices(node)).toEqual(
+      Array.from({ length: 65 }, (_, index) => `${index + 1} order-${index + 1}`),
+    );
+    expect(node.status().problems).toEqual([]);
+  },
+);
 
 const SINCE_MS = 1_798_156_800_000;
 

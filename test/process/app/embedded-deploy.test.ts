@@ -11,11 +11,10 @@ import {
   linkLogClients,
   locateModule,
   PREVIOUS_RELEASE,
-  type Release,
   unpackReleasedBuild,
 } from "../../support/processes/released-build.ts";
 import { Processes } from "../../support/processes/server-process.ts";
-import { isNightly, nightlyOnly } from "../../support/seeds.ts";
+import { isNightly } from "../../support/seeds.ts";
 import { isMissing, TOOLS_ENV } from "../../support/tools.ts";
 import { until } from "../../support/until.ts";
 
@@ -47,21 +46,18 @@ test.skipIf(isMissing("postgres"))(
   },
 );
 
-describe.each([PREVIOUS_RELEASE, ...nightlyOnly("0.7.0", "0.8.0", "0.9.0")] as const)(
-  "no call fails during an upgrade from %s and its rollback",
-  (version) => {
-    test.skipIf(isMissing("postgres"))("on PostgreSQL", LIMIT, async () => {
-      await upgradeAndRollBack(version, await startPostgres());
-    });
+describe(`no call fails during an upgrade from ${PREVIOUS_RELEASE} and its rollback`, () => {
+  test.skipIf(isMissing("postgres"))("on PostgreSQL", LIMIT, async () => {
+    await upgradeAndRollBack(await startPostgres());
+  });
 
-    test.skipIf(!isNightly || isMissing("nats-server"))("on JetStream", LIMIT, async () => {
-      await upgradeAndRollBack(version, await startJetStream());
-    });
-  },
-);
+  test.skipIf(!isNightly || isMissing("nats-server"))("on JetStream", LIMIT, async () => {
+    await upgradeAndRollBack(await startJetStream());
+  });
+});
 
-async function upgradeAndRollBack(version: Release, log: PodLog): Promise<void> {
-  const command = unpackReleasedBuild(processes.directory(), version);
+async function upgradeAndRollBack(log: PodLog): Promise<void> {
+  const command = unpackReleasedBuild(processes.directory());
   linkLogClients(command);
   const release = locateModule(command, "");
   const pods = createPods(log);

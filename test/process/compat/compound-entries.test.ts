@@ -1,4 +1,4 @@
-/** An application with a hand-written machine, alongside 0.10.0, the last release without witnesses. */
+/** An application with a hand-written machine, alongside the previous release. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, expect, onTestFinished, test } from "vitest";
@@ -21,7 +21,7 @@ const processes = new Processes();
 afterEach(() => processes.end());
 
 test("the books balance after an upgrade, a rollback and an upgrade, and an edited rule is refused", async () => {
-  const command = unpackReleasedBuild(processes.directory(), "0.10.0");
+  const command = unpackReleasedBuild(processes.directory());
   const present: Build = { ...PRESENT, minimumCents: 1, core: SMALL_SNAPSHOTS };
   const released: Build = { ...present, library: locateModule(command, "app/index.js") };
   const cluster = await createExposingCluster(processes, 3);

@@ -24,6 +24,7 @@ test("a server whose standard error is not a file loads its metrics library", as
     symlinkSync(join(ROOT, "node_modules", name), link);
   }
   const server = await processes.serve(join(copy, "data"), ["--metrics-listen", "127.0.0.1:0"], {
+    env: { TSORACLE_NO_METRICS: "false" },
     wrapper: runInstead(join(copy, "bin/tsoracle.js")),
   });
   expect(await server.logged("metrics")).toHaveProperty("address");

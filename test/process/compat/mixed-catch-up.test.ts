@@ -1,4 +1,4 @@
-/** Nodes of 0.4.0 answer the probes of this build, and this build answers their resends (A6, C5). */
+/** The previous release and this build answer each other's probes and resends (A6, C5). */
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import * as present from "../../../src/index.ts";
 import type { OpenTransport } from "../../../src/paxos/transport/transport.ts";
@@ -11,7 +11,7 @@ import { until } from "../../support/until.ts";
 const processes = new Processes();
 afterAll(() => processes.end());
 
-const command = unpackReleasedBuild(processes.directory(), "0.4.0");
+const command = unpackReleasedBuild(processes.directory());
 const released: typeof present = await import(locateModule(command, "index.js"));
 
 const BACKLOGS = [
@@ -38,7 +38,7 @@ function losing(toLose: Set<string>, open: OpenTransport): OpenTransport {
 
 test.each(
   BACKLOGS.flatMap((backlog) => [
-    { ...backlog, name: "0.4.0", builds: [present, present, released] },
+    { ...backlog, name: "the previous release", builds: [present, present, released] },
     { ...backlog, name: "this build", builds: [released, released, present] },
   ]),
 )("$name catches up despite a lost $message, and completes a majority", async (each) => {

@@ -1,6 +1,6 @@
 /**
- * The client of the released build, on nodes of the present one: it gets through an election, and
- * takes no refusal of a node that does not lead for a lease that is lost.
+ * The client of the previous release, on nodes of the present build. It waits for an election, and
+ * does not mistake the refusal of a node that knows no leader for a lost lease.
  */
 import { status } from "@grpc/grpc-js";
 import { afterAll, expect, test } from "vitest";
@@ -22,7 +22,7 @@ afterAll(async () => {
 });
 
 test("its timestamps, leases and new sequences wait for the next leader", async () => {
-  const command = unpackReleasedBuild(processes.directory(), "oracle-1");
+  const command = unpackReleasedBuild(processes.directory());
   const released: { readonly OracleClient: typeof OracleClient } = await import(
     locateModule(command, "client/index.js")
   );

@@ -6,16 +6,11 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterEach, expect, test } from "vitest";
-import * as present from "../../../src/app/index.ts";
+import { startNode } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/lib/base/logger.ts";
 import { unpack } from "../../support/disk/unpack.ts";
 import { HandWrittenLedger, proposeOrder } from "../../support/hand-written-ledger.ts";
 import { runInProcess } from "../../support/in-process.ts";
-import {
-  locateModule,
-  runInstead,
-  unpackReleasedBuild,
-} from "../../support/processes/released-build.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 import { until } from "../../support/until.ts";
 
@@ -30,7 +25,7 @@ const processes = new Processes();
 afterEach(() => processes.end());
 
 test("the log opens with every invoice", async () => {
-  await expectWhole(present, unpackLog("application"));
+  await expectWhole(unpackLog("application"));
 });
 
 test.each(EDITS)(
@@ -40,7 +35,7 @@ test.each(EDITS)(
     const machines = { books: new HandWrittenLedger(minimumCents) };
     const run = async () => {
       const core = { snapshotEntries: 2 };
-      await using node = await present.startNode({
+      await using node = await startNode({
         directory,
         machines,
         core,
@@ -52,7 +47,7 @@ test.each(EDITS)(
       code: "TSO_WRONG_FORMAT",
       message: expect.stringMatching(`books .*entry ${entries.application}\\b`),
     });
-    await expectWhole(present, directory);
+    await expectWhole(directory);
   },
 );
 
@@ -65,13 +60,10 @@ test.each(EDITS)("recover refuses a $name rule", async ({ minimumCents, entries 
   expect(await recover(directory, 1)).toMatchObject({ code: 0 });
 });
 
-test("0.10.0 checks and opens the log without a problem", async () => {
-  const command = unpackReleasedBuild(processes.directory(), "0.10.0");
-  const directory = unpackLog("application");
-  const wrapper = runInstead(command);
-  const doctor = await processes.run(["doctor", "--data-dir", directory], { wrapper });
-  expect(doctor).toMatchObject({ code: 0, stderr: "", stdout: expect.stringMatching(/^ok:/m) });
-  await expectWhole(await import(locateModule(command, "app/index.js")), directory);
+test("a log of 0.10.0, with the same orders and no witnesses, opens with every invoice", async () => {
+  const root = processes.directory();
+  unpack(locate("fixtures/released/0.10.0/application.tar.gz"), root);
+  await expectWhole(join(root, "application"));
 });
 
 function unpackLog(name: "application" | "follower"): string {
@@ -80,7 +72,7 @@ function unpackLog(name: "application" | "follower"): string {
   return join(root, name);
 }
 
-async function expectWhole({ startNode }: typeof present, directory: string): Promise<void> {
+async function expectWhole(directory: string): Promise<void> {
   const books = new HandWrittenLedger();
   await using node = await startNode({ directory, machines: { books }, logger: silentLogger });
   const order = { id: "next", cents: 500 };

@@ -10,7 +10,6 @@ import { ExportReader } from "../../../src/oracle/portable.ts";
 import { backUpState } from "../../../src/recovery/backup.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { findCommands, readFile } from "../../support/manual.ts";
-import { runInstead, unpackReleasedBuild } from "../../support/processes/released-build.ts";
 import { type Ended, Processes, type Server } from "../../support/processes/server-process.ts";
 import { StatusCluster } from "../../support/status-cluster.ts";
 
@@ -169,18 +168,12 @@ test("a backup goes through pipes completely, or the command fails", async () =>
   expect(readdirSync(cwd).sort()).toEqual(["copy", "new", "saved"]);
 });
 
-test("a backup is never mistaken for an export, even by the first release", async () => {
+test("snapshot inspect recognises a backup, and counts its contents", async () => {
   const server = await processes.serve(processes.directory());
   await next(server, "invoices");
   await next(server, "orders");
   await run("lease", "acquire", "holder", "--endpoints", server.address);
   const file = await backup(server);
-  const released = runInstead(unpackReleasedBuild(processes.directory(), "oracle-1"));
-  const directory = inNew("new");
-  expect(
-    await processes.run(["import", file, "--data-dir", directory], { wrapper: released }),
-  ).toMatchObject({ code: 1, stderr: expect.stringMatching(/oracle.*format 2/) });
-  expect(existsSync(directory)).toBe(false);
   expect(await run("snapshot", "inspect", file)).toMatchObject({
     code: 0,
     stdout: expect.stringMatching(/^a backup of a running server: 2 sequences, 1 lease/),

@@ -1,18 +1,20 @@
 /** A single server becomes the first node of a cluster; its clients continue. */
-import { mkdirSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { mkdirSync, renameSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { fileURLToPath } from "node:url";
 import { afterAll, expect, test } from "vitest";
 import { OracleClient } from "../../../src/client/index.ts";
+import { unpack } from "../../support/disk/unpack.ts";
 import { denseFile, stateFile } from "../../support/oracle/original-server.ts";
 import { CallLoad } from "../../support/processes/call-load.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
-import { runInstead, unpackReleasedBuild } from "../../support/processes/released-build.ts";
 import { Processes } from "../../support/processes/server-process.ts";
+
+/** A directory of the first 0.1.0, whose sequence `invoices` continues at 42. */
+const STORED = new URL("../../fixtures/released/oracle-1/single.tar.gz", import.meta.url);
 
 const processes = new Processes();
 const clients: OracleClient[] = [];
-/** The build of the first 0.1.0. */
-const released = { wrapper: runInstead(unpackReleasedBuild(processes.directory(), "oracle-1")) };
 afterAll(async () => {
   for (const client of clients) await client.close();
   await processes.end();
@@ -88,12 +90,6 @@ test("clients continue at the same address: no gap, no duplicate, higher timesta
     code: 1,
     stderr: expect.stringContaining(`the data in ${old} was moved to ${join(old, "../new")}`),
   });
-  expect(await processes.run(single, released)).toMatchObject({
-    code: 1,
-    stderr: expect.stringContaining(
-      `${join(old, "MOVED-TO-CLUSTER")} is not a file of this program`,
-    ),
-  });
 });
 
 test.each([
@@ -104,27 +100,25 @@ test.each([
   ["move/built", "old/node", false],
   ["move/completed", "old/node", false],
 ])("killed at %s of %s, the same command finishes", async (site, name, canServe) => {
-  const { endpoint, single, node } = await places(name);
-  const first = processes.start(single, released);
-  await first.serving();
+  const { old, endpoint, single, node } = await places(name);
+  unpack(fileURLToPath(STORED), dirname(old));
+  renameSync(join(dirname(old), "single"), old);
   const client = connect(endpoint);
-  expect(await client.getSeq("orders")).toMatchObject({ start: 0n });
-  await first.stop();
 
   const env = { TSORACLE_FAILPOINTS: `${site}=kill` };
   const killed = await processes.run([...node, "--enable-failpoints"], { env });
   expect(killed).toMatchObject({ signal: "SIGKILL", stdout: "" });
-  const old = processes.start(single);
+  const server = processes.start(single);
   if (canServe) {
-    await old.serving();
-    expect(await client.getSeq("orders")).toMatchObject({ start: 1n });
-    await old.stop();
+    await server.serving();
+    expect(await client.getSeq("invoices")).toMatchObject({ start: 42n });
+    await server.stop();
   } else {
-    expect(await old.ended).toMatchObject({ code: 1, stdout: "" });
+    expect(await server.ended).toMatchObject({ code: 1, stdout: "" });
   }
 
   await processes.start(node).serving();
-  expect(await client.getSeq("orders")).toMatchObject({ start: canServe ? 2n : 1n });
+  expect(await client.getSeq("invoices")).toMatchObject({ start: canServe ? 43n : 42n });
 });
 
 test("a directory that is in use is refused, and its server keeps serving", async () => {

@@ -238,9 +238,6 @@ const anyFormat1Step = mostly<Step>(anyLeaseStep, 2, fc.oneof(sequence, sequence
 /** Steps with every command. */
 export const anyLife = lives(mostly<Step>(anyFormat1Step, 8, fc.oneof(raiseLimits, setReuse)), 60);
 
-/** Steps with the commands that every release knows. */
-export const anyFormat1Life = lives(anyFormat1Step, 60);
-
 /** Steps with leases, changes of the high water, and leader changes. */
 export const anyLeaseLife = lives(anyLeaseStep, 80);
 

@@ -43,7 +43,7 @@ export async function createExposingCluster(
   const nodes: Running[] = [];
   const clients: LedgerClient[] = [];
   const directoryOf = (index: number) => join(root, `${index}`);
-  const launch = (index: number, { library, ...own }: Build, ...firstOrder: string[]) => {
+  const launch = (index: number, { library, ...own }: Build) => {
     const settings = {
       directory: directoryOf(index),
       ...(size === 1 ? { init: true } : { id: index + 1, peers }),
@@ -51,13 +51,13 @@ export async function createExposingCluster(
       ...options,
       ...own,
     };
-    const args = [library, JSON.stringify(settings), ...firstOrder];
+    const args = [library, JSON.stringify(settings)];
     const node = processes.start(args, { script: NODE, ipc: settings.minimumCents !== undefined });
     nodes[index] = node;
     return node;
   };
-  const start = async (index: number, build: Build = PRESENT, ...firstOrder: string[]) => {
-    await launch(index, build, ...firstOrder).serving();
+  const start = async (index: number, build: Build = PRESENT) => {
+    await launch(index, build).serving();
   };
   const open = (given: Partial<ConnectOptions> = {}, connectWith = connect): LedgerClient => {
     const client: LedgerClient = connectWith({ endpoints, deadlineMs: 60_000, ...given });

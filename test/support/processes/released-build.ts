@@ -1,6 +1,6 @@
 /**
- * The packages of earlier releases, to run alongside the present build. All but the first contain
- * only what is needed to run them: no sources, types or `dist/testing`.
+ * The package of the previous release, to run alongside the present build. It contains only what is
+ * needed to run it: no sources, types or `dist/testing`.
  */
 
 import { existsSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
@@ -11,33 +11,16 @@ import { unpack } from "../disk/unpack.ts";
 const RELEASES = fileURLToPath(new URL("../../fixtures/released", import.meta.url));
 const INSTALLED = fileURLToPath(new URL("../../../node_modules", import.meta.url));
 
-/**
- * A folder of `test/fixtures/released` that has a package. Several releases report 0.1.0, so their
- * folders are named by the newest format of the oracle that they read.
- */
-export type Release =
-  | "oracle-1" // the first 0.1.0
-  | "oracle-6" // the second 0.1.0
-  | "0.2.0"
-  | "0.3.0"
-  | "0.4.0"
-  | "0.6.0"
-  | "0.7.0"
-  | "0.8.0"
-  | "0.9.0"
-  | "0.10.0"
-  | "0.11.0";
-
 /** The release that users upgrade from. `check-release.ts` compares it with the changelog. */
-export const PREVIOUS_RELEASE: Release = "0.11.0";
+export const PREVIOUS_RELEASE = "0.11.0";
 
 /**
- * Unpacks a release into an empty directory, with links to its dependencies. Returns its command.
+ * Unpacks the release into an empty directory, with links to its dependencies. Returns its command.
  *
  * @throws Error where one of them is not installed in the version that the build pins.
  */
-export function unpackReleasedBuild(directory: string, release: Release): string {
-  unpack(join(RELEASES, release, "tsoracle.tgz"), directory);
+export function unpackReleasedBuild(directory: string): string {
+  unpack(join(RELEASES, PREVIOUS_RELEASE, "tsoracle.tgz"), directory);
   const root = join(directory, "package");
   const { dependencies }: { readonly dependencies: Readonly<Record<string, string>> } = JSON.parse(
     readFileSync(join(root, "package.json"), "utf8"),
@@ -64,10 +47,10 @@ export function locateModule(command: string, file: string): string {
 
 /**
  * A wrapper for `StartOptions` that gets `node`, the present command and its arguments, and runs
- * `command` instead. An earlier build refuses variables that it does not know.
+ * `command` instead.
  */
 export function runInstead(command: string): readonly string[] {
-  const script = 'unset TSORACLE_NO_METRICS; node=$1; shift 2; exec "$node" "$0" "$@"';
+  const script = 'node=$1; shift 2; exec "$node" "$0" "$@"';
   return ["sh", "-c", script, command];
 }
 

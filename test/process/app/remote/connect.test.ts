@@ -9,13 +9,11 @@ import {
   checkEffects,
   createExposingCluster,
   listRefused,
-  PRESENT,
   readNumbers,
   startCalls,
 } from "../../../support/processes/exposing-cluster.ts";
-import { locateModule, unpackReleasedBuild } from "../../../support/processes/released-build.ts";
 import { logLines, Processes } from "../../../support/processes/server-process.ts";
-import { isNightly, nightlyOnly } from "../../../support/seeds.ts";
+import { nightlyOnly } from "../../../support/seeds.ts";
 import { readPem } from "../../../support/tls-fixtures.ts";
 import { until } from "../../../support/until.ts";
 
@@ -70,28 +68,6 @@ test.each([0, ...nightlyOnly(100)])(
     await calls.stop();
     expect([...calls.failed]).toEqual([]);
     expect(await readNumbers(open())).toEqual(calls.resolved);
-  },
-);
-
-test.runIf(isNightly)(
-  "commands are not active until the last member is upgraded from 0.2.0",
-  async () => {
-    const command = unpackReleasedBuild(processes.directory(), "0.2.0");
-    const released = { library: locateModule(command, "app/index.js") };
-    const { nodes, start, open } = await createCluster(3);
-    await Promise.all([0, 1, 2].map((index) => start(index, released, `old-${index}`)));
-    const client = open();
-    // The leader is second, so that an upgraded node first has a leader with the old release.
-    const leader = nodes.findIndex(({ stdout }) => stdout.includes("role leader"));
-    for (const index of [2, 3, 4].map((offset) => (leader + offset) % 3)) {
-      await expect(client.machines.ledger.issue(`early-${index}`)).rejects.toMatchObject({
-        code: "TSO_NOT_ACTIVE",
-      });
-      expect(await nodes[index]?.stop()).toMatchObject({ code: 0 });
-      await start(index, PRESENT, `new-${index}`);
-    }
-    expect(await client.machines.ledger.issue("remote")).toBe(7);
-    expect((await readNumbers(client)).size).toBe(7);
   },
 );
 

@@ -16,7 +16,6 @@ import { LockSocket } from "../../../../src/lib/disk/lock-socket.ts";
 import { nodeDisk } from "../../../../src/lib/disk/node-disk.ts";
 import { checkRocksBinding } from "../../../../src/paxos/storage/rocksdb/thread.ts";
 import { reservePorts } from "../../../support/processes/ports.ts";
-import { runInstead, unpackReleasedBuild } from "../../../support/processes/released-build.ts";
 import { Processes } from "../../../support/processes/server-process.ts";
 
 const HOLDER = fileURLToPath(
@@ -224,19 +223,17 @@ test.runIf(process.platform === "linux").each(["file", "wal"] as const)(
 );
 
 test.runIf(process.platform === "linux").each(["file", "wal"] as const)(
-  "the first 0.1.0 can use the directory, after a kill too (%s)",
+  "a server removes the socket that a killed one has left (%s)",
   async (kind) => {
     const directory = join(processes.directory(), "data");
     const args = await commandOf(kind, directory);
-    // otherwise a new cluster stores the format of claims, which that release does not read
-    const killed = processes.start([...args, "--sessions-max", "0"]);
+    const killed = processes.start(args);
     await killed.leading();
     await killed.kill();
     expect(socketsIn(directory)).toHaveLength(1);
-    const released = runInstead(unpackReleasedBuild(processes.directory(), "oracle-1"));
-    const older = processes.start(args, { wrapper: released });
-    await older.serving();
-    await older.stop();
+    const next = processes.start(args);
+    await next.serving();
+    await next.stop();
     expect(socketsIn(directory)).toEqual([]);
   },
 );

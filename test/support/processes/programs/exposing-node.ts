@@ -1,24 +1,18 @@
 /**
  * An application node whose command is not idempotent. Its arguments are the URL of a build of
- * `tsoracle/app`, the options of `startNode` as JSON, and optionally an order to issue at the start.
+ * `tsoracle/app`, and the options of `startNode` as JSON.
  * The option `minimumCents` adds the hand-written machine `books`, with that rule.
  */
 import type * as App from "../../../../src/app/index.ts";
 
-const [library = "", json = "", firstOrder] = process.argv.slice(2);
+const [library = "", json = ""] = process.argv.slice(2);
 const { defineMachine, startNode, table }: typeof App = await import(library);
 const { minimumCents, ...options }: Omit<App.NodeOptions, "machines"> & { minimumCents?: number } =
   JSON.parse(json);
 
 const PAGE_ROWS = 2_000;
 
-/** Release 0.2.0 has no queries. */
-const define: typeof defineMachine = (definition) => {
-  if (options.expose === undefined) Reflect.deleteProperty(definition, "queries");
-  return defineMachine(definition);
-};
-
-const ledger = define({
+const ledger = defineMachine({
   state: { orders: table<number, string>(), runs: table<string, number>() },
   commands: {
     issue({ orders }, order: string, tx) {
@@ -55,6 +49,5 @@ const node = await (minimumCents === undefined
   ? startNode({ ...options, machines: { ledger } })
   : startWithBooks());
 process.once("SIGTERM", () => void node.close());
-if (firstOrder !== undefined) await node.machines.ledger.issue(firstOrder, { deadlineMs: 60_000 });
-process.stdout.write(`serving on ${node.server.address}\nrole ${node.status().role}\n`);
+process.stdout.write(`serving on ${node.server.address}\n`);
 await node.done;

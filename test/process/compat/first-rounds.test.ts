@@ -9,11 +9,7 @@ import { expect, onTestFinished, test } from "vitest";
 import * as present from "../../../src/app/index.ts";
 import { type LogFields, silentLogger } from "../../../src/lib/base/logger.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
-import {
-  locateModule,
-  PREVIOUS_RELEASE,
-  unpackReleasedBuild,
-} from "../../support/processes/released-build.ts";
+import { locateModule, unpackReleasedBuild } from "../../support/processes/released-build.ts";
 
 type Build = typeof present;
 
@@ -40,7 +36,7 @@ async function createCluster() {
     await Promise.all([...nodes.values()].map((node) => node.close()));
     rmSync(root, { recursive: true });
   });
-  const command = unpackReleasedBuild(join(root, "previous"), PREVIOUS_RELEASE);
+  const command = unpackReleasedBuild(join(root, "previous"));
   const previous: Build = await import(locateModule(command, "app/index.js"));
   const peers = (await reservePorts(3)).map((port, at) => `${at + 1}=127.0.0.1:${port}`).join();
   const dropped: LogFields[] = [];

@@ -1,6 +1,6 @@
 /**
  * Finds the types that an entry point refers to but does not export. Reads the `.d.ts` files, in
- * which inferred types are explicit. Members marked `@internal` are not public.
+ * which inferred types are explicit and internal members are omitted.
  */
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -9,7 +9,6 @@ import { parseSync } from "oxc-parser";
 /** A node of the syntax tree, with the properties that are read here. */
 interface Node {
   readonly type: string;
-  readonly start: number;
   readonly name?: string;
   readonly value?: string;
   readonly accessibility?: string | null;
@@ -90,13 +89,7 @@ function readModule(file: string): Module {
 }
 
 function parseModule(file: string): Module {
-  const text = readFileSync(file, "utf8");
-  const { program, comments } = parseSync(file, text);
-  const internal = new Set(
-    comments
-      .filter(({ value }) => value.includes("@internal"))
-      .map(({ end }) => end + text.slice(end).search(/\S/)),
-  );
+  const { program } = parseSync(file, readFileSync(file, "utf8"));
   const links = new Map<string, Declared>();
   const uses = new Map<string, Declared[]>();
   const exports: string[] = [];
@@ -108,7 +101,7 @@ function parseModule(file: string): Module {
   const referencesIn = (value: unknown): Declared[] => {
     if (typeof value !== "object" || value === null) return [];
     const node = value as Node;
-    if (internal.has(node.start) || node.accessibility === "private") return [];
+    if (node.accessibility === "private") return [];
     const name = (node.typeName ?? node.qualifier ?? node.superClass ?? node.expression)?.name;
     const from = node.source ? fileOf(node) : file;
     const own = name === undefined || from === undefined ? [] : [{ file: from, name }];

@@ -10,7 +10,7 @@ import { logDriver } from "../../../../src/oracle/drivers/log.ts";
 import { DEFAULT_LIMITS } from "../../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../../src/oracle/rules/machine.ts";
 import type { PaxosNodeOptions } from "../../../../src/paxos/node/options.ts";
-import type { OpenTransport } from "../../../../src/paxos/transport/transport.ts";
+import { defineTransport, type OpenTransport } from "../../../../src/paxos/transport/transport.ts";
 import { NodeWorld } from "../../../support/paxos/node-world.ts";
 
 let world: NodeWorld;
@@ -30,7 +30,9 @@ async function startOld(id: number, options: Partial<PaxosNodeOptions> = {}): Pr
 
 function transportOfOld(id: number): OpenTransport {
   const open = world.network.transport(`node-${id}:7000`);
-  return (identity, receiver) => open({ ...identity, formats: OLD_FORMATS }, receiver);
+  return defineTransport((identity, receiver) =>
+    open({ ...identity, formats: OLD_FORMATS }, receiver),
+  );
 }
 
 /** Who does not read format 2, according to the leader. */

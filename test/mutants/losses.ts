@@ -156,7 +156,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/archive/writing/archives.ts",
+        file: "src/app/archive/writing/archiver.ts",
         find: "=> isAtOrigin(state)",
         replace: "=> false",
       },

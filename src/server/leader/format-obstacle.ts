@@ -16,7 +16,7 @@ export function findFormatObstacle(
   try {
     nodes = driver.membersWithoutFormat(format);
   } catch (error) {
-    return `the driver failed: ${messageOf(error)}`; // a custom driver may throw
+    return `the driver failed: ${messageOf(error)}`; // a custom log may throw
   }
   if (nodes.length === 0) return undefined;
   return nodes.length === 1

@@ -132,12 +132,15 @@ test("a killed node's inputs are refused with an edited command, and then open w
   const directory = unpackFixture(createRoot(), "killed");
   const readRows = async (options: Pick<NodeOptions<typeof machines>, "machines">) => {
     await using node = await startNode({ ...common, ...options, directory });
+    await node.waitFor(() => node.status().machines[0]?.canEditCommands);
     return await node.read(({ ledger }) => ledger.invoices.values());
   };
-  await expect(readRows({ machines: edited })).rejects.toMatchObject({
-    code: "TSO_WRONG_FORMAT",
-    message: expect.stringContaining('replication: "effects"'),
-  });
+  {
+    await using node = await startNode({ ...common, machines: edited, directory });
+    const refusal = { message: expect.stringContaining('replication: "effects"') };
+    await expect(node.read(() => "served")).rejects.toMatchObject(refusal);
+    await expect(node.done).rejects.toMatchObject({ code: "TSO_WRONG_FORMAT", ...refusal });
+  }
   expect(await readRows({ machines })).toEqual([1n, 2n, 3n]);
   expect(await readRows({ machines: edited })).toEqual([1n, 2n, 3n]);
 });

@@ -7,6 +7,7 @@ import { expect } from "vitest";
 import {
   type AppNode,
   defineMachine,
+  type IndexDeclarations,
   type ReadonlyState,
   type State,
   type Transaction,
@@ -48,7 +49,7 @@ const FIRST_ROWS = [0, 1, 2.5, 3, 4.5, 5.5, 7, 9, 11].map(
 
 /** `summary` has the number of the last command, and the items as that command left them. */
 const state = {
-  items: table<number, Item>().indexed({}),
+  items: table<number, Item>().indexed<IndexDeclarations<Item>>({}),
   summary: table<"last", { readonly number: bigint; readonly items: string }>(),
 };
 type Tables = State<typeof state>;

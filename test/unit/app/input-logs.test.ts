@@ -5,9 +5,10 @@ import { resolveOptions } from "../../../src/app/node/options.ts";
 import { type LogFields, silentLogger } from "../../../src/lib/base/logger.ts";
 import type { TestCluster, TestClusterOptions } from "../../../src/testing/app/test-cluster.ts";
 import { deployAll, startOnInputs } from "../../support/app/input-log.ts";
+import { expectExit } from "../../support/exits.ts";
 import { nightlyOnly } from "../../support/seeds.ts";
 
-const define = (findRow: () => unknown, findResult: () => unknown = () => undefined) => ({
+const define = (findRow: () => unknown, findResult = () => "") => ({
   notes: defineMachine({
     state: { rows: table<bigint, unknown>() },
     commands: {
@@ -25,10 +26,10 @@ type Cluster = TestCluster<Notes>;
 const ORIGINAL = storing("old");
 const ACCEPTED = { replication: "effects" } as const;
 
-/** Its log has `calls` inputs, and the check that follows them. */
-async function start(options: Omit<TestClusterOptions<Notes>, "machines"> = {}, calls = 1) {
+/** Its log has one input, and the check that follows it. */
+async function start(options: Omit<TestClusterOptions<Notes>, "machines"> = {}) {
   const cluster = await startOnInputs({ ...options, machines: ORIGINAL });
-  for (let count = 0; count < calls; count++) await cluster.inputs.call("notes", "add");
+  await cluster.inputs.call("notes", "add");
   await cluster.inputs.check("notes");
   // The followers learn that the check is decided.
   await cluster.pass(1_000);
@@ -167,12 +168,21 @@ describe("a replay that differs", () => {
 
   test("is not stored in a snapshot that becomes due before the check", async () => {
     const core = { snapshotEntries: 10_000 };
-    await using cluster = await start({ nodes: 1, core }, 50);
+    await using cluster = await startOnInputs({ machines: ORIGINAL, core });
+    for (let count = 0; count < 20; count++) await cluster.inputs.call("notes", "add");
+    await cluster.pass(1_000);
+    cluster.kill(3);
+    await cluster.inputs.check("notes");
+    // The member replays its inputs, but cannot fetch the check yet.
+    const links = [1, 2].map((id) => cluster.cutLink(id, 3));
     core.snapshotEntries = 10;
-    await deployAll(cluster, storing("new"));
-    await expectRefusals(cluster, OTHER_ROWS);
-    await deployAll(cluster, ORIGINAL);
-    expect(await readRows(cluster)).toEqual(Array(50).fill("old"));
+    const edited = await cluster.deploy(3, storing("new"));
+    await cluster.pass(5_000);
+    expect(edited.readStale(({ notes }) => notes.rows.size)).toBeGreaterThan(10);
+    for (const restore of links) restore();
+    await expectExit(cluster, OTHER_ROWS);
+    await cluster.deploy(3, ORIGINAL);
+    expect(await readRows(cluster, 3)).toEqual(Array(20).fill("old"));
   });
 
   test('is kept with replication: "effects", which is needed only until the switch', async () => {

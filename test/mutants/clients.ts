@@ -230,6 +230,6 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
         replace: "false",
       },
     ],
-    tests: SESSIONS,
+    tests: ["test/unit/machine/stored-formats.test.ts"],
   },
 ];

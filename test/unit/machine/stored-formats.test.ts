@@ -38,7 +38,7 @@ test("a snapshot records that there have been sessions", () => {
   expect(restoreClients(fixture.emptyChunk)).toMatchObject({ isUsed: true, size: 0 });
 });
 
-test("a state that never had a client is stored in formats that release 0.2.0 reads", () => {
+test("a state that never had a client is stored in the oldest formats", () => {
   for (const chunk of encodeState(createState())) expect(chunk[1]).toBeLessThan(3);
   expect(roundCodec.encode({ sequences: [], batches: [] })[1]).toBe(1);
 });

@@ -1,7 +1,7 @@
 /** The previous release and this build answer each other's probes and resends (A6, C5). */
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import * as present from "../../../src/index.ts";
-import type { OpenTransport } from "../../../src/paxos/transport/transport.ts";
+import { defineTransport, type OpenTransport } from "../../../src/paxos/transport/transport.ts";
 import { ListMachine } from "../../support/paxos/node-world.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { locateModule, unpackReleasedBuild } from "../../support/processes/released-build.ts";
@@ -22,7 +22,7 @@ const BACKLOGS = [
 
 /** Loses the next message with data of each type in `toLose`, and removes that type. */
 function losing(toLose: Set<string>, open: OpenTransport): OpenTransport {
-  return async (...args) => {
+  return defineTransport(async (...args) => {
     const transport = await open(...args);
     const send = transport.send.bind(transport);
     transport.send = (to, message) => {
@@ -33,7 +33,7 @@ function losing(toLose: Set<string>, open: OpenTransport): OpenTransport {
       if (!(hasData && isConnected && toLose.delete(message.type))) send(to, message);
     };
     return transport;
-  };
+  });
 }
 
 test.each(

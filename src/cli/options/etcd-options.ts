@@ -4,8 +4,12 @@ import type { Command, Option } from "commander";
 import type { EtcdAccess } from "../../backends/stores/etcd/options.ts";
 import { usageError } from "../../lib/base/exit-codes.ts";
 import type { Logger } from "../../lib/base/logger.ts";
+import { loadRenewal, loadTls } from "../../lib/net/certificates.ts";
+import { watchRenewals } from "../../lib/net/renewal.ts";
+import type { ClientTls } from "../../lib/net/tls.ts";
+import { decodePem, readPem } from "../../lib/net/tls-files.ts";
 import { option } from "./config.ts";
-import type { EtcdTlsFlags } from "./etcd-tls.ts";
+import { readPasswordFile } from "./password-file.ts";
 
 export interface EtcdLocation extends EtcdAccess {
   readonly prefix: string;
@@ -20,11 +24,14 @@ export interface EtcdOptions {
 /**
  * The etcd connection options, shared by `serve etcd` and the commands that access etcd directly.
  */
-export interface EtcdFlags extends EtcdTlsFlags {
+export interface EtcdFlags {
   readonly etcdEndpoints?: string;
   readonly etcdPrefix: string;
   readonly etcdUser?: string;
   readonly etcdPasswordFile?: string;
+  readonly etcdCa?: string;
+  readonly etcdCert?: string;
+  readonly etcdKey?: string;
 }
 
 /** The help text of `--etcd-endpoints`. */
@@ -73,9 +80,6 @@ export async function readEtcdOptions(flags: EtcdFlags): Promise<EtcdOptions> {
   if ((etcdUser === undefined) !== (etcdPasswordFile === undefined)) {
     throw usageError("--etcd-user and --etcd-password-file must be used together");
   }
-  // Imported lazily, because the `seq` commands have these options but rarely need a decoder.
-  const { readPasswordFile } = await import("./password-file.ts");
-  const { readTlsFiles, tlsOf, watchTls } = await import("./etcd-tls.ts");
   const login =
     etcdPasswordFile === undefined
       ? undefined
@@ -100,4 +104,58 @@ export async function readEtcdOptions(flags: EtcdFlags): Promise<EtcdOptions> {
       tls: tls && watchTls(flags, files, logger),
     }),
   };
+}
+
+type Files = ReadonlyMap<string, Uint8Array>;
+
+async function readTlsFiles({ etcdCa, etcdCert, etcdKey }: EtcdFlags): Promise<Files> {
+  if ((etcdCert === undefined) !== (etcdKey === undefined)) {
+    throw usageError("--etcd-cert and --etcd-key must be used together");
+  }
+  const paths = { "--etcd-ca": etcdCa, "--etcd-cert": etcdCert, "--etcd-key": etcdKey };
+  const files = new Map<string, Uint8Array>();
+  for (const [flag, path] of Object.entries(paths)) {
+    if (path !== undefined) files.set(path, await readPem(flag, path));
+  }
+  return files;
+}
+
+/** @throws OracleError TSO_INVALID_OPTION if the files cannot be used. */
+function tlsOf(
+  { etcdCa, etcdCert, etcdKey }: EtcdFlags,
+  contentsOf: (path: string) => Uint8Array | undefined,
+  check = loadTls,
+): ClientTls {
+  const read = (flag: string, path: string | undefined): Buffer | undefined =>
+    path === undefined ? undefined : decodePem(`${flag} ${path}`, contentsOf(path));
+  const ca = read("--etcd-ca", etcdCa);
+  const cert = read("--etcd-cert", etcdCert);
+  const key = read("--etcd-key", etcdKey);
+  check(
+    { ca, cert, key },
+    {
+      role: "client",
+      ca: `--etcd-ca ${etcdCa}`,
+      cert: `--etcd-cert ${etcdCert}`,
+      key: `--etcd-key ${etcdKey}`,
+    },
+  );
+  return { ca, cert, key };
+}
+
+function watchTls(flags: EtcdFlags, files: Files, logger: Logger): () => ClientTls {
+  let tls = tlsOf(flags, (path) => files.get(path));
+  watchRenewals("etcd-tls", {
+    files,
+    cert: flags.etcdCert,
+    use: (contentsOf) => {
+      tls = tlsOf(flags, contentsOf, loadRenewal);
+    },
+    logger,
+    option: "path",
+    renewed: "new connections to etcd use the renewed certificates",
+    refused:
+      "the TLS files for etcd have changed but cannot be used; the server keeps using the previous files",
+  });
+  return () => tls;
 }

@@ -5,6 +5,7 @@ import type { Command, Option } from "commander";
 import type { PostgresAccess } from "../../backends/stores/postgres/options.ts";
 import { usageError } from "../../lib/base/exit-codes.ts";
 import { option } from "./config.ts";
+import { readPasswordFile } from "./password-file.ts";
 
 /** The options that `serve postgres` shares with the commands that access PostgreSQL directly. */
 export interface PostgresFlags {
@@ -63,7 +64,6 @@ export async function postgresOptions(flags: PostgresFlags): Promise<PostgresAcc
 
 /** Checks the file immediately. A pipe is read only once. */
 async function openPasswordFile(path: string): Promise<string | (() => Promise<string>)> {
-  const { readPasswordFile } = await import("./password-file.ts");
   const read = async (): Promise<string> =>
     (await readPasswordFile("--postgres-password-file", path)).password;
   const password = await read();

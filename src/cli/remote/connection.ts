@@ -2,6 +2,7 @@
 import { type Command, Option } from "commander";
 import { parseToken, requireLoopback, TOKEN_LENGTH_MAX } from "../../client/connection/token.ts";
 import type { ClientOptions, OracleClient } from "../../client/index.ts";
+import { decodeText } from "../../lib/base/encoding/text-file.ts";
 import { type ErrorCode, isAccessError, OracleError } from "../../lib/base/errors.ts";
 import { EXIT, type ExitCode, ExitError, usageError } from "../../lib/base/exit-codes.ts";
 import { loadTls } from "../../lib/net/certificates.ts";
@@ -84,7 +85,6 @@ export function addConnectionOptions(
 async function readToken({ tokenFile }: ConnectionFlags): Promise<string | undefined> {
   if (tokenFile !== undefined) {
     const { readInput } = await import("../io/input-files.ts");
-    const { decodeText } = await import("../../lib/base/encoding/text-file.ts");
     const contents = await readInput(tokenFile, 2 * TOKEN_LENGTH_MAX);
     return parseToken(`the content of --token-file ${tokenFile}`, decodeText(tokenFile, contents));
   }

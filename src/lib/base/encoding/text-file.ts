@@ -1,9 +1,6 @@
 /**
  * Decodes the text that people save with editors, shells and spreadsheets. Stored and transmitted
  * strings use `decodeUtf8Strict` instead, because a leading U+FEFF is a part of a key.
- *
- * The library would add about a third to the time that the client takes to load, so the client and
- * the commands that run briefly do not import this module in advance.
  */
 import { getBOMEncoding } from "@exodus/bytes/encoding-lite.js";
 import { usageError } from "../exit-codes.ts";

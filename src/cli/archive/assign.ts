@@ -7,7 +7,7 @@ import { checkArchiveDir } from "./input.ts";
 
 /** The command reads only the archive, so it cannot tell whether the cluster has stopped. */
 const WARNINGS = [
-  "if the cluster reports data-outdated, it now accepts that loss. This is safe if a staging copy wrote the missing commands. For any other loss it is deprecated, with the risks below: restore the archives instead (docs/operations/application-recovery.md#if-the-data-is-outdated)",
+  "if the cluster reports data-outdated, it now accepts that loss. This is safe if a staging copy wrote the missing commands. For any other loss it is unsafe, for the reasons below: restore the archives instead (docs/operations/application-recovery.md#if-the-data-is-outdated)",
   "accepting a loss does not raise sequences past the numbers that getSeq has issued since the last base backup, so those are issued again",
   "accepting a loss does not raise epochs. Restart all clients, which may have cached higher ones",
 ];

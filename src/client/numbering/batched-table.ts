@@ -10,6 +10,7 @@ import {
   type Page,
   type PendingRow,
   parseNumber,
+  REPAIR,
   type RowId,
   readNumber,
   readPage,
@@ -18,7 +19,6 @@ import {
   show,
   type ValidRow,
 } from "./rows.ts";
-import { REPAIR } from "./series.ts";
 import { Batches, type StatementLimits, StatementQueue } from "./statements.ts";
 
 /**

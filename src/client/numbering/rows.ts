@@ -4,6 +4,9 @@ import { parseTime } from "../../lib/base/time.ts";
 import { checkBlock, invalid } from "../arguments.ts";
 import { resolveClaim } from "../sequences/options.ts";
 
+/** The advice for a series whose rows disagree with the oracle. */
+export const REPAIR = "repair the series: see docs/operations/numbered-rows.md#repair-a-series";
+
 /**
  * The ID of a row. A number must be a safe integer. `7`, `7n` and `"7"` are the same ID, and have
  * the claim `"7"`.

@@ -5,7 +5,7 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { delimiter, dirname, join } from "node:path";
 import { promisify } from "node:util";
 import type { Command } from "commander";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
@@ -128,7 +128,7 @@ describe("every option that the entrypoint passes", () => {
     expectRefusal({ TSORACLE_CONFIG: at("missing") }, ["TSORACLE_CONFIG", at("missing")]);
     expectRefusal({ TSORACLE_CONFIG: create("broken", "{") }, [at("broken"), "JSON"]);
     const latin1 = create("latin1", Buffer.from('{"state-dir":"größe"}', "latin1"));
-    expectRefusal({ TSORACLE_CONFIG: latin1 }, [latin1, "utf-8"]);
+    expectRefusal({ TSORACLE_CONFIG: latin1 }, [latin1, "UTF-8"]);
   });
 });
 
@@ -285,9 +285,11 @@ test("the health check follows the addresses, wherever they are set", async () =
   const { port } = server.address() as AddressInfo;
   const open = `127.0.0.1:${port}`;
   const closed = `127.0.0.1:${(await reservePorts(1))[0]}`;
+  symlinkSync(join(ENTRYPOINT, "../../../bin/tsoracle.js"), at("tsoracle"));
+  const PATH = [directory, process.env["PATH"]].join(delimiter);
   const check = (variables: Variables, ...args: readonly string[]): Promise<number> =>
     promisify(execFile)(ENTRYPOINT, ["health-check", "tini", "--", "entrypoint.sh", ...args], {
-      env: { PATH: process.env["PATH"], METRICS_LISTEN: closed, ...variables },
+      env: { PATH, METRICS_LISTEN: closed, ...variables },
     }).then(
       () => 0,
       ({ code }) => code,

@@ -14,6 +14,13 @@ import { type Ended, Processes, type Running } from "./server-process.ts";
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 export const ENTRYPOINT = `${root}deploy/docker/entrypoint.sh`;
 
+/** Stands in for `tsoracle`, except where the entrypoint needs the command's answer. */
+const SHOW_ARGUMENTS = `#!/bin/sh
+[ "$1" != list-config ] || exec node '${root}bin/tsoracle.js' "$@"
+printf '%s\\n' "$@"
+printf %s "$NODE_OPTIONS" >"$0.options"
+`;
+
 /** The NODE_OPTIONS with which the last `commandLine` in `directory` would have run. */
 export function readNodeOptions(directory: string): string {
   return readFileSync(join(directory, "tsoracle.options"), "utf8");
@@ -26,7 +33,7 @@ export function commandLine(
   args: readonly string[] = [],
 ) {
   const shows = join(directory, "tsoracle");
-  writeFileSync(shows, `#!/bin/sh\nprintf '%s\\n' "$@"\nprintf %s "$NODE_OPTIONS" >"$0.options"\n`);
+  writeFileSync(shows, SHOW_ARGUMENTS);
   chmodSync(shows, 0o755);
   const path = [directory, process.env["PATH"]].join(delimiter);
   const { status, stdout, stderr } = spawnSync(ENTRYPOINT, args, {

@@ -16,7 +16,7 @@ import { type WatchedAccess, watchAccessFile } from "./access-file.ts";
 import { enableFailpoints } from "./failpoints.ts";
 import { METRICS_LISTEN_DEFAULT, type ServeFlags } from "./options.ts";
 
-/** What a process has prepared from its flags before it opens its data. */
+/** The resources that a process opens from its flags, before it opens its data. */
 export interface Setup {
   readonly flags: ServeFlags;
   readonly tls: ReloadableTls<TlsOptions> | undefined;

@@ -1,4 +1,4 @@
-/** What a simulated run needs from the machines and the clients that use its log. */
+/** The interface between a simulated run and the machines and clients that use its log. */
 import type { ClusterHandlers } from "./cluster.ts";
 import type { SimulatedProcess } from "./process.ts";
 

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 
 const lines = readdirSync("src", { recursive: true, encoding: "utf8" })
-  .filter((file) => /^(app|paxos|server(?!\/http))\b.*\.ts$/.test(file))
+  .filter((file) => /^(app|assembly|paxos|server(?!\/http))\b.*\.ts$/.test(file))
   .filter((file) => !/page|offline|debugger|old-space/.test(file))
   .flatMap((file) => readFileSync(`src/${file}`, "utf8").split("\n"))
   .filter((line) => !/^\s*(\/?\*|\/\/)/.test(line));
@@ -13,17 +13,13 @@ const ACCEPTABLE = [
   /[\w.]+ \(--[-a-z]+\)|--[-a-z]+ \([a-z]+[A-Z]\w+\)/g, // An option together with its flag.
   /.*\(in an application, .*/g,
   /--max-old-space-size|--etcd-\w+|--endpoints|tsoracle recover --data-dir/g,
+  /.*tsoracle init.*--cluster.*|.*needs no \\`tsoracle init.*/g, // Applications use that command too.
+  /.*\(peerTls in an application\).*|Remove --peer-tls-optional/g, // Only a server has the latter.
   /`--join \$|`--peer-listen \$.*|`serve paxos \$.*/g, // AddLearner answers an application separately.
 ];
 
 test("a server's flag comes with the option of an application", () => {
   const strip = (line: string) => ACCEPTABLE.reduce((rest, each) => rest.replace(each, ""), line);
-  const advice = /["`].*(?<![-\w])--[a-z]{2}|tsoracle (serve|init)\b/;
+  const advice = /["`].*(?<![-\w])--[a-z]{2}|tsoracle (serve|init(?! --cluster))\b/;
   expect(lines.filter((line) => advice.test(strip(line)))).toEqual([]);
-});
-
-test("the advice to use init comes with its warning", () => {
-  const advice = lines.filter((line) => /pass init|nameOption\("--init/.test(line));
-  expect(advice).not.toEqual([]);
-  expect(advice.filter((line) => !line.includes("INIT_WARNING"))).toEqual([]);
 });

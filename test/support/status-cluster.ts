@@ -2,6 +2,7 @@
  * Three nodes of a cluster in this process, on the real disk, with callers and a status page for
  * each node.
  */
+
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { OracleClient } from "../../src/client/oracle-client.ts";
@@ -14,6 +15,7 @@ import { openWal } from "../../src/paxos/storage/wal.ts";
 import { MemoryNetwork } from "../../src/paxos/transport/memory.ts";
 import { serveMonitoring } from "../../src/server/monitoring/port.ts";
 import { OracleServer } from "../../src/server/server.ts";
+import { isEmpty } from "./first-start.ts";
 
 const NODES = [1, 2, 3] as const;
 
@@ -49,10 +51,12 @@ export class StatusCluster {
 
   async start(id: number): Promise<void> {
     const machine = new OracleMachine();
+    const directory = join(this.#directory, `${id}`);
     const node = await PaxosNode.start({
+      init: isEmpty(directory),
       machine: envelope({ oracle: machine }),
       peers: NODES.map((peer) => `${peer}=node-${peer}:1`).join(","),
-      storage: await openWal({ directory: join(this.#directory, `${id}`), node: id }),
+      storage: await openWal({ directory, node: id }),
       transport: this.#network.transport(`node-${id}:1`),
     });
     const driver = logDriver({

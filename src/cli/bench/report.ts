@@ -2,9 +2,9 @@
 
 import { arch, cpus, release, type } from "node:os";
 import type { RecordableHistogram } from "node:perf_hooks";
+import { quoteForShell } from "../../lib/base/shell.ts";
 import { VERSION } from "../../lib/base/version.ts";
 import { formatCount } from "../../lib/platform/format.ts";
-import { quoteForShell } from "../io/print.ts";
 import { formatDuration } from "../options/values.ts";
 import type { BenchFlags, Load } from "./load.ts";
 

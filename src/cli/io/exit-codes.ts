@@ -1,12 +1,15 @@
 /** Chooses the exit code for an error. */
+
 import { OracleError } from "../../lib/base/errors.ts";
 import { EXIT, type ExitCode, ExitError } from "../../lib/base/exit-codes.ts";
+import { NoData } from "../../lib/base/first-start.ts";
 import { isErrno } from "../../lib/disk/disk.ts";
 import { Status } from "../../lib/grpc/core/status.ts";
 
 /** Returns the exit code for any thrown value. */
 export function exitCodeOf(error: unknown): ExitCode {
   if (error instanceof ExitError) return error.exitCode;
+  if (error instanceof NoData) return EXIT.usage;
   const needsOperator =
     error instanceof OracleError && isUsage(error) && !mayBeTemporary(error.cause);
   return needsOperator ? EXIT.usage : EXIT.failed;

@@ -3,7 +3,7 @@
  * equivalent command line.
  */
 
-import { quoteForShell } from "../io/print.ts";
+import { quoteForShell } from "../../lib/base/shell.ts";
 
 /** Maps each flag to its value, or to `undefined` if it has no value. */
 type Flags = ReadonlyMap<string, string | undefined>;

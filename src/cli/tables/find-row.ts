@@ -2,10 +2,10 @@
 
 import { isImprecise } from "../../lib/base/encoding/json-numbers.ts";
 import { EXIT, ExitError, usageError } from "../../lib/base/exit-codes.ts";
+import { quoteForShell } from "../../lib/base/shell.ts";
 import { formatValue } from "../../machine/json/format.ts";
 import type { Position } from "../../machine/tables/keys.ts";
 import type { Rows } from "../../machine/tables/rows.ts";
-import { quoteForShell } from "../io/print.ts";
 
 /** A JSON string, or the characters up to the next comma. */
 const ELEMENT = /"(?:\\.|[^"\\])*"|[^,\s][^,]*/g;

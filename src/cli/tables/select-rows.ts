@@ -1,8 +1,10 @@
 /** Selects rows through an index, by values from the command line, which are always text. */
+
 import { types } from "node:util";
 import { formatNumber } from "../../lib/base/encoding/json-numbers.ts";
 import { EXIT, ExitError, usageError } from "../../lib/base/exit-codes.ts";
 import { invariant } from "../../lib/base/invariant.ts";
+import { quoteForShell } from "../../lib/base/shell.ts";
 import { parseTime } from "../../lib/base/time.ts";
 import { counted } from "../../lib/platform/format.ts";
 import { type MachineState, openRows } from "../../machine/state.ts";
@@ -10,7 +12,6 @@ import { findProblem, type IndexSpec, listSpecs } from "../../machine/tables/cat
 import { decodeRow, keyOfEntry } from "../../machine/tables/indexes.ts";
 import type { Position } from "../../machine/tables/keys.ts";
 import type { Reporter } from "../../recovery/reporter.ts";
-import { quoteForShell } from "../io/print.ts";
 import type { Selection } from "./formats.ts";
 
 export interface IndexQuery {

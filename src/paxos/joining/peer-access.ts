@@ -107,18 +107,6 @@ export class PeerAccess {
   }
 }
 
-/**
- * Warns that a node has access rules, but accepts peers without TLS. It still starts, because the
- * peer port may be protected by other means, such as a service mesh or the loopback address.
- * @param remedy how to require TLS, in the terms of the caller's options
- */
-export function warnOfUnprotectedPeers(logger: Logger, remedy: string): void {
-  logger.warn(
-    { event: "peer-port-unprotected" },
-    `the access rules do not protect the peer port, because a connection without TLS has no certificate to check: anyone who can connect to it can change the members and copy the state. To protect it, ${remedy}`,
-  );
-}
-
 function isValidForAny(sender: Sender, addresses: readonly string[]): boolean {
   return addresses.some((address) => sender.certificateFault(address) === undefined);
 }

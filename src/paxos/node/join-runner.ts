@@ -5,12 +5,12 @@
 import { invalidOption, messageOf } from "../../lib/base/errors.ts";
 import type { NodeId } from "../../lib/base/ids.ts";
 import { FORMATS } from "../../lib/base/member-formats.ts";
-import { INIT_WARNING, nameOption } from "../../lib/base/option-names.ts";
 import { type Configuration, NO_NODE } from "../core/model/configuration.ts";
 import type { Charter } from "../forming/charter.ts";
 import { type Answer, answerCodec, type Question, questionCodec } from "../joining/messages.ts";
 import type { PeerTransport } from "../transport/transport.ts";
 import type { ResolvedJoin, ResolvedNodeOptions } from "./options.ts";
+import { describeMissingPermission } from "./permission.ts";
 
 /** The information that a joining disk receives from a member. */
 export interface Introduction {
@@ -39,11 +39,6 @@ const REQUEST_TIMEOUT_MS = 10_000;
 const WARN_EVERY_MS = 5_000;
 /** The maximum number of addresses to contact. Invitations and redirects add to the list. */
 const ADDRESSES_MAX = 64;
-
-/** A wrong path and a forgotten first start look the same to the node, so it names both. */
-const NO_CLUSTER =
-  "this node has no data, and finds no cluster to join: check the path, the volume and the other nodes. " +
-  `Only for a cluster's very first start, give every node ${nameOption("--init")} and ${nameOption("--peers")}. ${INIT_WARNING}`;
 
 export class JoinRunner {
   readonly #options: ResolvedNodeOptions;
@@ -76,13 +71,15 @@ export class JoinRunner {
   /** Messages that explain why this node has not joined yet. */
   get problems(): readonly string[] {
     const failures = this.#listFailures();
-    return failures.length > 0 && this.#mayNeedInit ? [NO_CLUSTER, ...failures] : failures;
+    const isExplained = failures.length > 0 || this.#options.foundingObstacle !== undefined;
+    const noData = isExplained ? this.#describeNoData() : undefined;
+    return noData === undefined ? failures : [noData, ...failures];
   }
 
-  /** Whether nothing that this node knows shows that its cluster exists. */
-  get #mayNeedInit(): boolean {
-    const { storage, isFoundingForbidden } = this.#options;
-    return storage.founding.type === "unformed" && !this.#hasFoundCluster && !isFoundingForbidden;
+  /** Returns undefined if this node knows that its cluster exists. */
+  #describeNoData(): string | undefined {
+    const isUnknown = this.#options.storage.founding.type === "unformed" && !this.#hasFoundCluster;
+    return isUnknown ? describeMissingPermission(this.#options) : undefined;
   }
 
   #listFailures(): readonly string[] {
@@ -189,7 +186,7 @@ export class JoinRunner {
     this.#warnedAt = timers.now();
     logger.warn(
       { event: "join-waits", problems: failures.join("; ") },
-      this.#mayNeedInit ? NO_CLUSTER : "no member has added this node yet",
+      this.#describeNoData() ?? "no member has added this node yet",
     );
   }
 }

@@ -16,13 +16,15 @@ export interface EngineChoice {
   readonly formatOption: (engine: DiskEngine) => string;
   /** RocksDB always uses the real file system. @defaultValue this machine's file system */
   readonly disk?: Disk | undefined;
+  /** See `WalOptions`. */
+  readonly segmentBytes?: number | undefined;
 }
 
 /** @throws OracleError as `checkEngine` and the engine do */
 export async function openEngine(choice: EngineChoice, node: NodeIdOptions): Promise<LogStorage> {
   await checkEngine(choice);
-  const { directory, engine, disk } = choice;
-  if (engine === "wal") return openWal({ directory, disk, ...node });
+  const { directory, engine, disk, segmentBytes } = choice;
+  if (engine === "wal") return openWal({ directory, disk, segmentBytes, ...node });
   const { openRocksdb } = await import("./rocksdb.ts");
   return openRocksdb({ directory, ...node });
 }

@@ -43,7 +43,7 @@ export interface Place {
    * @defaultValue `addressOf(id)`
    */
   readonly address?: string | undefined;
-  readonly init?: boolean | undefined;
+  readonly isPermitted?: boolean | undefined;
   readonly join?: boolean | undefined;
 }
 
@@ -134,13 +134,21 @@ export class FormingWorld {
   /** Starts a process on the disk as it is. */
   restart(name: string): void {
     invariant(!this.isUp(name), "a disk has one process", { name });
-    const { id, list, init, join } = this.#the(this.#places, name);
+    const { id, list, isPermitted = true, join } = this.#the(this.#places, name);
     const { founding, storageId } = this.disk(name);
     const newClusterId = (): string => this.#newId("c");
     const forming =
       founding.type === "formed"
         ? undefined
-        : new Forming({ node: id as NodeId, storageId, list, founding, init, join, newClusterId });
+        : new Forming({
+            node: id as NodeId,
+            storageId,
+            list,
+            founding,
+            isPermitted,
+            join,
+            newClusterId,
+          });
     this.#processes.set(name, new Process(forming));
     this.exits.delete(name);
   }

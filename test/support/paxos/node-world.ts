@@ -149,6 +149,7 @@ export class NodeWorld {
       storage,
       machine,
       peers: this.peers,
+      init: founder !== undefined && storage.founding.type === "unformed",
       transport: this.network.transport(addressOf(id)),
       timers: this.timers,
       random: createPrng(id),

@@ -52,7 +52,7 @@ export function paxosLogs({
       // With equal timeouts, all followers campaign together. An isolated leader that rejoins then
       // reads a prepare on every link, which deposes it before any delayed reply has an effect.
       const core = { ...CORE, electionTicks: CORE.electionTicks + 4 * (nodes - 1 - node) };
-      const { node: log } = await world.start(node + 1, { machine, core, init: nodes === 1 });
+      const { node: log } = await world.start(node + 1, { machine, core });
       log.done.catch((error: unknown) => {
         if (BROKEN_MACHINE.test(String(error))) void world.expectFailure(log);
       });

@@ -2,8 +2,10 @@
  * Machines whose nodes join and leave one cluster: real processes of `tsoracle serve paxos`. Each
  * machine keeps its addresses, and can lose its disk.
  */
+
 import { rmSync } from "node:fs";
 import { join } from "node:path";
+import { permitCluster } from "../first-start.ts";
 import { until } from "../until.ts";
 import { ManagedNode, NodeGroup } from "./node-group.ts";
 import { reservePort } from "./ports.ts";
@@ -99,12 +101,12 @@ export class Machines extends NodeGroup<number, Machine> {
     const founders = this.all.slice(0, count);
     const list = (of: (machine: Machine) => string): string =>
       founders.map((each) => `${each.number}=${of(each)}`).join(",");
+    permitCluster(this.node(1).directory);
     for (const { number } of founders) {
       this.node(number).start([
         ...["--node-id", `${number}`, "--join", this.addresses(count)],
         ...["--peers", list(({ address }) => address)],
         ...["--tso-peers", list(({ endpoint }) => endpoint)],
-        ...(count === 1 ? ["--init"] : []),
         ...args,
       ]);
     }

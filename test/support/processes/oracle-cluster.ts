@@ -3,6 +3,7 @@ import { fileURLToPath } from "node:url";
 import type { NodeResponse } from "../../../src/cli/remote/leader-calls.ts";
 import { type ClusterReport, readCluster } from "../../../src/cli/status/health.ts";
 import { loseUnsynced } from "../disk/synced-copy.ts";
+import { permitCluster } from "../first-start.ts";
 import { until } from "../until.ts";
 import { type Environment, ManagedNode, NodeGroup } from "./node-group.ts";
 import { PeerLinks } from "./peer-links.ts";
@@ -51,6 +52,7 @@ export class OracleCluster extends NodeGroup<NodeNumber> {
     const cluster = new OracleCluster(await PeerLinks.open(NODES, peerPort));
     const list = (addressOf: (node: NodeNumber) => string): string =>
       NODES.map((node) => `${node}=${addressOf(node)}`).join(",");
+    let isNew = true;
     for (const node of NODES) {
       const args = [
         ...["serve", "paxos", "--node-id", String(node), "--data-dir", cluster.directory(node)],
@@ -60,6 +62,9 @@ export class OracleCluster extends NodeGroup<NodeNumber> {
       ];
       const spawn = (env: Environment): Running => {
         const command = options.command?.(node);
+        // The previous release needs no permit, and would take it for a foreign file.
+        if (isNew && command === undefined) permitCluster(cluster.directory(node));
+        isNew = false;
         cluster.links.proxies.get(node)?.open();
         return cluster.processes.start([...args, ...(options.startArgs?.(node) ?? [])], {
           script: options.losesPower ? SYNCED_NODE : undefined,

@@ -2,12 +2,14 @@
  * Runs the real command in child processes, and stops them by pid. Any process that remains at the
  * end of a test is killed.
  */
+
 import { type ChildProcess, type IOType, spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
+import { isEmpty } from "../first-start.ts";
 import { programOf } from "./programs.ts";
 
 /** The command as it is installed: it runs what `npm run build` made. */
@@ -254,14 +256,18 @@ export class Processes {
     return this.start(args, options).ended;
   }
 
-  /** Starts a server on a port that the system chooses; returns once it serves. */
+  /**
+   * Starts a server on a port that the system chooses, and returns once it serves. An empty
+   * directory gets a new oracle.
+   */
   async serve(
     directory: string,
     args: readonly string[] = [],
     options?: StartOptions,
   ): Promise<Server> {
+    const init = isEmpty(directory) ? ["--init"] : [];
     const running = this.start(
-      ["--listen", "127.0.0.1:0", "--state-dir", directory, ...args],
+      ["--listen", "127.0.0.1:0", "--state-dir", directory, ...init, ...args],
       options,
     );
     const address = await running.serving();

@@ -1,4 +1,5 @@
 import { join } from "node:path";
+import { initFileDirectory } from "../../../src/oracle/drivers/file.ts";
 import { ManagedNode, NodeGroup } from "./node-group.ts";
 import { reservePort } from "./ports.ts";
 
@@ -10,7 +11,9 @@ export class SingleNode extends NodeGroup<1> {
   static async start(args: readonly string[]): Promise<SingleNode> {
     const single = new SingleNode();
     const address = `127.0.0.1:${await reservePort()}`;
-    const own = ["--listen", address, "--state-dir", join(single.processes.directory(), "data")];
+    const directory = join(single.processes.directory(), "data");
+    await initFileDirectory({ directory });
+    const own = ["--listen", address, "--state-dir", directory];
     let starts = 0;
     const server = new ManagedNode(address, (env) => {
       single.isStopped = false;

@@ -90,6 +90,8 @@ class Simulation {
   /** The logical clock of the history, which counts calls and responses. */
   #moment = 0n;
   #powerCuts = 0;
+  /** Until a first start has succeeded, it is repeated. */
+  #hasOpened = false;
   #requests = 0;
   #diskOperations = 0;
   /** The simulated process still runs after a power cut, but its responses are lost. */
@@ -194,11 +196,14 @@ class Simulation {
 
   async #open(disk: FaultyDisk): Promise<ConsensusDriver | undefined> {
     try {
-      return await fileDriver({
+      const driver = await fileDriver({
         directory: DIRECTORY,
+        create: !this.#hasOpened,
         disk,
         segmentBytes: this.settings.segmentBytes,
       });
+      this.#hasOpened = true;
+      return driver;
     } catch (error) {
       if (!this.#hasPower) return undefined;
       throw error; // every disk that a power cut leaves must open

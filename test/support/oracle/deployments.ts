@@ -1,5 +1,5 @@
 /** The oracle on each driver, in the test's process, with its ways to fail over and be restored. */
-import { writeFileSync } from "node:fs";
+import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
 import {
@@ -82,8 +82,11 @@ export const onMemory: Deploy = async (resources, directory) => {
 export const onFile: Deploy = async (resources, directory) => {
   const servers = await resources.add(new Resources());
   const [address = ""] = await reserveAddresses(1);
+  const data = join(directory, "data");
+  // A restore has already created the state.
+  if (!existsSync(data)) await run(["init", "--data-dir", data]);
   const start = async (): Promise<void> =>
-    void (await serve(servers, await fileDriver({ directory: join(directory, "data") }), address));
+    void (await serve(servers, await fileDriver({ directory: data }), address));
   await start();
   return {
     ...(await connect(resources, [address])),
@@ -107,6 +110,7 @@ export const onPaxos: Deploy = async (resources, directory) => {
           transport: network.transport(`node:${node}`),
           machine,
           peers: "1=node:1,2=node:2,3=node:3",
+          init: true,
         }),
       );
       await serve(servers, logDriver({ log, machine }), address);
@@ -146,13 +150,15 @@ export const onApplication: Deploy = async (resources, directory) => {
   const peers = (await reserveAddresses(3)).map((address, at) => `${at + 1}=${address}`).join();
   const ids = [1, 2, 3];
   return deploymentOf(
-    await Promise.all(ids.map((id) => start({ directory: join(directory, `${id}`), id, peers }))),
+    await Promise.all(
+      ids.map((id) => start({ directory: join(directory, `${id}`), id, peers, init: true })),
+    ),
   );
 };
 
 export const onEtcd: Deploy = async (resources) => {
   const { endpoints } = await resources.add(EtcdCluster.start({ members: 1 }));
-  return onStore(resources, "original", {
+  return onNewStore(resources, {
     open: (name, advertise) => etcdStore({ endpoints, advertise, prefix: `/${name}/` }),
     flags: (name) => ["--etcd-endpoints", endpoints.join(), "--etcd-prefix", `/${name}/`],
   });
@@ -160,7 +166,7 @@ export const onEtcd: Deploy = async (resources) => {
 
 export const onPostgres: Deploy = async (resources) => {
   const { url } = await resources.add(PostgresServer.start());
-  return onStore(resources, "original", {
+  return onNewStore(resources, {
     open: (schema, advertise) => postgresStore({ url, advertise, schema }),
     flags: (schema) => ["--postgres-url", url, "--postgres-schema", schema],
   });
@@ -170,6 +176,11 @@ export const onPostgres: Deploy = async (resources) => {
 interface Database {
   open(name: string, advertise: string): FencedStore & { resign(): Promise<void> };
   flags(name: string): readonly string[];
+}
+
+async function onNewStore(resources: Resources, database: Database): Promise<Deployment> {
+  await run(["init", ...database.flags("original")]);
+  return onStore(resources, "original", database);
 }
 
 /** Two servers. In a failover, the leader resigns and restarts. */

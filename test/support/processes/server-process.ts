@@ -5,7 +5,7 @@
 
 import { type ChildProcess, type IOType, spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { devNull, tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
@@ -302,5 +302,7 @@ export function commandEnvironment(): Record<string, string | undefined> {
     ([name]) => !/^(TSORACLE_|NODE_|VITEST)/.test(name),
   );
   // servers would compete for the default port; tests of metrics turn them on
-  return { ...Object.fromEntries(ours), NO_COLOR: "1", TSORACLE_NO_METRICS: "true" };
+  const metrics = { TSORACLE_NO_METRICS: "true" };
+  // The record of default directories cannot be written there, so no test affects another.
+  return { ...Object.fromEntries(ours), ...metrics, NO_COLOR: "1", XDG_STATE_HOME: devNull };
 }

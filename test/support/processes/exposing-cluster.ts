@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { type AppClient, type ConnectOptions, connect } from "../../../src/client/index.ts";
 import { StatusResponse_Role } from "../../../src/lib/gen/tsoracle/node/v1/node.ts";
+import { isEmpty } from "../first-start.ts";
 import { until } from "../until.ts";
 import { reservePorts } from "./ports.ts";
 import type { Ledger } from "./programs/exposing-node.ts";
@@ -46,7 +47,9 @@ export async function createExposingCluster(
   const launch = (index: number, { library, ...own }: Build) => {
     const settings = {
       directory: directoryOf(index),
-      ...(size === 1 ? { init: true } : { id: index + 1, peers }),
+      // The previous release would take a permit for a foreign file.
+      init: index === 0 && isEmpty(directoryOf(index)),
+      ...(size === 1 ? {} : { id: index + 1, peers }),
       oracle: { listen: endpoints[index], ...oracle },
       ...options,
       ...own,

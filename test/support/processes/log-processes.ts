@@ -3,6 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { NodeStatus } from "../../../src/paxos/node/status.ts";
+import { permitCluster } from "../first-start.ts";
 import { until } from "../until.ts";
 import type { Arm, Asked, LoadFigures, LogProcessOptions, Told } from "./programs/log-process.ts";
 import { Running } from "./server-process.ts";
@@ -96,12 +97,18 @@ export class LogProcess extends Running {
 export class LogProcesses {
   readonly root = mkdtempSync(join(tmpdir(), "tsoracle-log-"));
   readonly #processes: LogProcess[] = [];
+  #isInitialised = false;
 
   directory(name: string | number): string {
     return join(this.root, `${name}`);
   }
 
+  /** The first process of node 1 receives the permit to found the cluster. */
   start(options: LogProcessOptions, how?: { readonly uid: number }): LogProcess {
+    if (options.node === 1 && !this.#isInitialised) {
+      permitCluster(options.directory);
+      this.#isInitialised = true;
+    }
     const process = new LogProcess(options, how);
     this.#processes.push(process);
     return process;

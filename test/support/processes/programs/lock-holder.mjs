@@ -18,7 +18,7 @@ const take = {
   },
   driver: async () => {
     const { fileDriver } = await import("../../../../dist/index.js");
-    return () => fileDriver({ directory, segmentBytes: 4096 });
+    return () => fileDriver({ directory, create: true, segmentBytes: 4096 });
   },
 };
 

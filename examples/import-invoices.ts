@@ -37,7 +37,6 @@ const ledger = defineMachine({
   },
 });
 
-// This directory is always new. With a permanent one, pass `init` only at the first start.
 const directory = mkdtempSync(join(tmpdir(), "tsoracle-import-"));
 const node = await startNode({ directory, machines: { ledger }, init: true });
 const existing = [41n, 42n, 43n].map((number) => ({ id: `old-${number}`, number }));

@@ -20,7 +20,7 @@ const trail = join(folder, "crm.jsonl");
 const node = await startNode({
   directory: join(folder, "data"),
   machines: { crm },
-  init: true, // A real application passes this only at its first start.
+  init: true, // This directory is always new.
   eraseWithinDays: 30,
 });
 node.consume("crm", "audit", (change) => appendToTrail(trail, change), { from: "now" });

@@ -29,6 +29,8 @@ test("the operator's checks and rehearsal take no number from a secured cluster"
   const shell = new Shell();
   await shell.run(...createCredentials());
   for (const id of IDS) await startNode(shell, id);
+  const init = readBlock("cluster", "runuser");
+  await shell.run(edit(init, /.* -- (.*) \/var\/lib\/tsoracle/, "$1 node-1"));
   const operate = (...lines: string[]) =>
     shell.run(readBlock("cluster", "TSORACLE_PEER_TLS_CA"), ...lines);
   await operate("tsoracle ts", "tsoracle seq init invoices/2027 --first 4712");

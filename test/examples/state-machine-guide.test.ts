@@ -19,7 +19,8 @@ afterEach(() => processes.end());
 
 test("the invoices stay dense through a restore and a recovery from quorum loss", async () => {
   const cluster = new GuideCluster();
-  await cluster.start(SERVICE, "--init");
+  await cluster.command(findCommand("tsoracle init"));
+  await cluster.start(SERVICE);
   const shown = COMMANDS.filter((line) => line.startsWith("send '"));
   expect(shown).not.toEqual([]);
   for (const line of shown) {
@@ -70,9 +71,9 @@ class GuideCluster {
     }
   }
 
-  async start(source: string, ...flags: string[]): Promise<void> {
+  async start(source: string): Promise<void> {
     for (const id of ["1", "2", "3"]) {
-      this.nodes.push(await this.#project.start(source, [id, ...flags]));
+      this.nodes.push(await this.#project.start(source, [id]));
     }
     for (const node of this.nodes) {
       await node.until("it listened", () => node.stdout.match(/^listening$/m)?.[0]);

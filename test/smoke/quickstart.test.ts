@@ -10,16 +10,19 @@ const processes = new Processes();
 afterAll(() => processes.end());
 
 /** Starts the server as the page does, but on a free port. Returns its address. */
-function start(): Promise<string> {
+async function start(): Promise<string> {
   const env = { TSORACLE_LISTEN: "127.0.0.1:0" };
-  const [, command = "missing"] = /^npx tsoracle (serve .*)$/m.exec(page) ?? [];
-  return processes.start(command.split(" "), { cwd: processes.directory(), env }).serving();
+  const cwd = processes.directory();
+  const [, init = "missing", serve = "missing"] =
+    /^npx tsoracle (init)\nnpx tsoracle (serve .*)$/m.exec(page) ?? [];
+  expect(await processes.run([init], { cwd })).toMatchObject({ code: 0 });
+  return processes.start(serve.split(" "), { cwd, env }).serving();
 }
 
 test("the quickstart's commands behave as documented", async () => {
   const env = { TSORACLE_ENDPOINTS: await start() };
   const outputs = new Map<string, string>();
-  for (const [, command = ""] of page.matchAll(/^npx tsoracle (?!serve)(.*?)(?: +#|$)/gm)) {
+  for (const [, command = ""] of page.matchAll(/^npx tsoracle (?!init|serve)(.*?)(?: +#|$)/gm)) {
     const { code, stdout, stderr } = await processes.run(command.split(" "), { env });
     expect({ command, code, stderr }).toEqual({ command, code: 0, stderr: "" });
     outputs.set(command, stdout);

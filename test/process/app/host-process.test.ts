@@ -4,6 +4,7 @@ import { cpSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { permitCluster } from "../../support/first-start.ts";
 import { ROOT, readFile } from "../../support/manual.ts";
 import { commandEnvironment, Processes } from "../../support/processes/server-process.ts";
 
@@ -128,17 +129,21 @@ async function runRecipe(main: string, env = {}) {
     "first.mts": code,
     "edited.mts": code.replace("INV-", "NEW-").replace("tsoracle/app", "copy/app"),
     "broken.mts": code.replace("startNode({", "startNode({ misspelt: true,"),
-    "relative.mts": code.replace("startNode({ directory,", 'startNode({ directory: "./data",'),
+    "relative.mts": code.replace(
+      "startNode({ directory,",
+      'startNode({ init: true, directory: "./data",',
+    ),
     "main.mjs": `
-      import { renameSync } from "node:fs";
+      import { renameSync, rmSync } from "node:fs";
       import * as first from "./first.mts";
       const issue = async ({ getNode }, order) => (await getNode()).machines.ledger.issue(order);
       ${main}`,
   });
+  const directory = join(processes.directory(), "ledger");
+  permitCluster(directory);
   const { printed } = await run(project, ["--import", import.meta.resolve("tsx")], {
     NODE_ENV: "production",
-    LEDGER_DIR: join(processes.directory(), "ledger"),
-    LEDGER_INIT: "1",
+    LEDGER_DIR: directory,
     ...env,
   });
   return printed;
@@ -191,7 +196,7 @@ test("the web example continues the invoices of data that was moved out of the p
     const before = await issue(relative, "a");
     await (await relative.getNode()).close();
     delete globalThis.ledgerNode;
-    delete process.env.LEDGER_INIT;
+    rmSync(process.env.LEDGER_DIR, { recursive: true });
     renameSync("data", process.env.LEDGER_DIR);
     console.log(JSON.stringify([before, await issue(first, "b"), await issue(first, "a")]));
     await (await first.getNode()).close();`;

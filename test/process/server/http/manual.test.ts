@@ -29,8 +29,10 @@ describe.skipIf(isMissing("curl"))("the curl commands", () => {
   });
 
   test("of the reference print what it shows", async () => {
-    const [, args = ""] = /^tsoracle (serve .*)$/m.exec(PAGE) ?? [];
-    const run = await serve(args);
+    const [, init = "", args = ""] = /^tsoracle (init .*)\ntsoracle (serve .*)$/m.exec(PAGE) ?? [];
+    const cwd = processes.directory();
+    expect(await processes.run(init.split(" "), { cwd })).toMatchObject({ code: 0 });
+    const run = await serve(args, cwd);
     const commands = findCommands(PAGE).filter(({ script }) => !script.includes("https:"));
     expect(commands.length).toBeGreaterThanOrEqual(8);
     let leaseId = "";

@@ -5,7 +5,10 @@ import { formatRow } from "./rows.ts";
 export async function createConfigurationPage(): Promise<string> {
   const serve = (await createProgram()).commands.find((each) => each.name() === "serve");
   const readRows = (name: string): readonly string[] =>
-    serve?.commands.find((each) => each.name() === name)?.options.map(formatRow) ?? [];
+    serve?.commands
+      .find((each) => each.name() === name)
+      ?.options.filter(({ hidden }) => !hidden)
+      .map(formatRow) ?? [];
   const file = readRows("file");
   const paxos = readRows("paxos");
   const etcd = readRows("etcd");

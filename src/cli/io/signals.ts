@@ -30,6 +30,11 @@ function keep(signal: NodeJS.Signals): void {
   setTimeout(() => early.length > 0 && process.exit(0), START_MS).unref();
 }
 
+/** Exits with 0 if a signal is queued. A startup that waits indefinitely calls this periodically. */
+export function exitIfSignalled(): void {
+  if (early.length > 0) process.exit(0);
+}
+
 /** Exits immediately, with the conventional exit code for termination by `signal`. */
 export function exitBy(signal: NodeJS.Signals): never {
   process.exit(128 + constants.signals[signal]);

@@ -70,7 +70,10 @@ export function attachServer(
   return tls?.reloadOnChange(server, logger);
 }
 
-type Monitoring = Pick<MonitoringPort, "watch" | "setStarting" | "stopping" | "close">;
+type Monitoring = Pick<
+  MonitoringPort,
+  "watch" | "setObstacle" | "setStarting" | "stopping" | "close"
+>;
 
 /**
  * Returns `undefined` with --no-metrics, or if the default address is unavailable. A second server

@@ -20,11 +20,11 @@ export async function checkPermission(options: ResolvedNodeOptions): Promise<boo
     await permit?.revoke(); // A crash may have interrupted the removal.
     return false;
   }
+  await permit?.announce(findObstacle(options));
   const isPermitted = init || (await permit?.isGiven()) === true;
   if (!isPermitted && peers.length === 1) {
     throw new NoData("TSO_INVALID_OPTION", describeMissingPermission(options));
   }
-  await permit?.announce(findObstacle(options));
   return isPermitted;
 }
 

@@ -332,7 +332,14 @@ class Explorer {
     const began = process?.began ?? { type: "unformed" };
     invariant(began.type !== "formed", "a node that is formed does not form again");
     const newClusterId = (): string => `c${node}${accidents}`.padEnd(32, "0");
-    const forming = new Forming({ node, storageId, list: LIST, founding: began, newClusterId });
+    const forming = new Forming({
+      node,
+      storageId,
+      list: LIST,
+      founding: began,
+      isPermitted: true,
+      newClusterId,
+    });
     for (const input of process?.inputs ?? []) forming.step([input]);
     return forming;
   }

@@ -1,8 +1,9 @@
 /**
  * Random runs of a few nodes that form a cluster. Messages are lost, duplicated and reordered;
  * processes die before and after a write; disks are wiped; lists differ; and two processes have the
- * same id. `FormingWorld` checks at every step what must always hold. In the end all faults are
- * repaired, and the nodes must form a cluster or report why they cannot.
+ * same id. Permits arrive late, or for the wrong node. `FormingWorld` checks at every step what must
+ * always hold. In the end all faults are repaired, and the nodes must form a cluster or report why
+ * they cannot.
  */
 import fc from "fast-check";
 import { expect } from "vitest";
@@ -17,6 +18,8 @@ import { Reached } from "../../support/reached.ts";
 interface Life {
   readonly count: number;
   readonly wipes: boolean;
+  /** The nodes, by index, whose new disks have no permit. */
+  readonly unpermitted: readonly number[];
   /** The nodes, by index, whose member list differs from the others', and how it differs. */
   readonly odd: readonly (readonly [node: number, how: "fewer" | "more" | "elsewhere"])[];
   /** A second process with the id at this index, at an address that is in no list. */
@@ -46,6 +49,7 @@ const ACTS = {
   restart: (world: FormingWorld, at: number) =>
     onNode(world, at, (name) => world.isUp(name) || world.restart(name)),
   wipe: (world: FormingWorld, at: number) => onNode(world, at, (name) => world.wipe(name)),
+  permit: (world: FormingWorld, at: number) => onNode(world, at, (name) => world.permit(name)),
   /**
    * Ticks every node, and completes the resulting messages and writes. In some rounds, the messages
    * from or to one node are lost.
@@ -68,21 +72,23 @@ const OFTEN = [
   "round",
   "round",
 ] as const;
-const SELDOM = ["double", "lose", "crash", "restart", "restart", "wipe"] as const;
+const SELDOM = ["double", "lose", "crash", "restart", "restart", "wipe", "permit"] as const;
 
 const act: fc.Arbitrary<Act> = fc.tuple(
   fc.constantFrom<Act[0][]>(...OFTEN, ...OFTEN, ...SELDOM),
   fc.nat(999),
 );
 const acts = fc.array(act, { maxLength: 120, size: "max" });
-/** A single node exchanges no messages (I7.9), and M1 limits the number of voters. */
+/** A single node exchanges no messages, and M1 limits the number of voters. */
 const count = fc.integer({ min: 2, max: VOTERS_MAX });
 const index = fc.nat(VOTERS_MAX - 1);
+const unpermitted = fc.subarray(Array.from({ length: VOTERS_MAX }, (_, node) => node));
 const how = fc.constantFrom("fewer" as const, "more" as const, "elsewhere" as const);
 
 const plain = fc.record({
   count,
   acts,
+  unpermitted,
   wipes: fc.constant(false),
   odd: fc.constant([]),
   double: fc.constant(undefined),
@@ -90,6 +96,7 @@ const plain = fc.record({
 const wiped = fc.record({
   count,
   acts,
+  unpermitted,
   wipes: fc.constant(true),
   odd: fc.constant([]),
   double: fc.constant(undefined),
@@ -97,6 +104,7 @@ const wiped = fc.record({
 const strange = fc.record({
   count,
   acts,
+  unpermitted,
   wipes: fc.boolean(),
   odd: fc.array(fc.tuple(index, how), { maxLength: 2 }),
   double: fc.option(index, { nil: undefined }),
@@ -108,13 +116,23 @@ property(
   "nodes that crash and lose messages form one cluster in the end",
   fc.property(plain, (life) => {
     const world = live(life, faults.plain);
+    if (isWaitingForPermit(world)) {
+      faults.plain.note("no permit");
+      resume(world);
+      const states = new Set(world.names.map((name) => world.disk(name).founding.type));
+      expect([...states], "nothing is pledged without the first node's permit").toEqual([
+        "unformed",
+      ]);
+    } else if (life.unpermitted.includes(0)) {
+      faults.plain.note("late permit");
+    }
     heal(world);
     const charter = world.formed("1");
     expect(charter?.founders).toHaveLength(life.count);
     for (const name of world.names) expect(world.formed(name), name).toEqual(charter);
     expect(world.reported).toEqual([]);
   }),
-  { afterRuns: faults.plain.require(25, ["lose", "double", "crash"]) },
+  { afterRuns: faults.plain.require(25, ["lose", "double", "crash", "no permit", "late permit"]) },
 );
 
 property(
@@ -143,11 +161,21 @@ property(
   { afterRuns: faults.strange.require(25, ["lose", "double", "crash"]) },
 );
 
+function isWaitingForPermit(world: FormingWorld): boolean {
+  const { founding, hasPermit } = world.disk("1");
+  return founding.type === "unformed" && !hasPermit;
+}
+
+function heal(world: FormingWorld): void {
+  world.permit("1");
+  resume(world);
+}
+
 /**
  * Restarts stopped processes and delivers all messages. This is done twice, because a late message
  * of a cluster whose disks were wiped may make a process exit again (I7.6).
  */
-function heal(world: FormingWorld): void {
+function resume(world: FormingWorld): void {
   for (const _ of ["first", "again"]) {
     for (const name of world.names) if (!world.isUp(name)) world.restart(name);
     world.settle();
@@ -167,12 +195,16 @@ function checkExits(world: FormingWorld): void {
   }
 }
 
-function live({ count, wipes, odd, double, acts }: Life, reached: Reached): FormingWorld {
+function live(
+  { count, wipes, unpermitted, odd, double, acts }: Life,
+  reached: Reached,
+): FormingWorld {
   const ids = Array.from({ length: count }, (_, index) => index + 1);
   const world = new FormingWorld();
   for (const id of ids) {
     const differs = odd.find(([node]) => node % count === id - 1)?.[1];
-    world.place(`${id}`, { id, list: listOfKind(id, ids, differs) });
+    const isPermitted = !unpermitted.includes(id - 1);
+    world.place(`${id}`, { id, list: listOfKind(id, ids, differs), isPermitted });
   }
   if (double !== undefined) {
     world.place("double", {
@@ -206,8 +238,7 @@ function listOfKind(
     case undefined:
       return listed(...ids);
     case "fewer":
-      // I7.9: a node that is alone in its list refuses to start.
-      return ids.length > 2 ? listed(...ids.filter((other) => other !== last)) : listed(...ids);
+      return listed(...ids.filter((other) => other !== last));
     case "more":
       // M1: a node whose list has too many voters refuses to start.
       return ids.length < VOTERS_MAX ? listed(...ids, 9) : listed(...ids);

@@ -1,8 +1,9 @@
 /**
  * Processes that form clusters, with disks and a network that lose, duplicate and reorder only what
  * a test asks for. Nothing happens without a call. The world remembers the pledge of every disk. It
- * throws an `InvariantViolation` if a process claims more than its disk holds, or if a cluster is
- * formed that some founding disk has not pledged itself to.
+ * throws an `InvariantViolation` if a process claims more than its disk holds, if it creates a
+ * charter without a permit, or if a cluster is formed that some founding disk has not pledged itself
+ * to.
  */
 import type { NodeId } from "../../../src/lib/base/ids.ts";
 import { invariant } from "../../../src/lib/base/invariant.ts";
@@ -43,6 +44,7 @@ export interface Place {
    * @defaultValue `addressOf(id)`
    */
   readonly address?: string | undefined;
+  /** Whether each new disk at this place has a permit. @defaultValue true */
   readonly isPermitted?: boolean | undefined;
   readonly join?: boolean | undefined;
 }
@@ -50,6 +52,8 @@ export interface Place {
 export interface Disk {
   storageId: string;
   founding: Founding;
+  /** A pledge uses the permit up. */
+  hasPermit: boolean;
 }
 
 export interface Packet {
@@ -93,7 +97,7 @@ export class FormingWorld {
    */
   place(name: string, place: Place): void {
     this.#places.set(name, { ...place, list: resolvePeerList(place.list, place.id as NodeId) });
-    this.#disks.set(name, this.#newDisk());
+    this.#disks.set(name, this.#newDisk(name));
   }
 
   /** Places and starts a process for each of these ids. */
@@ -134,9 +138,12 @@ export class FormingWorld {
   /** Starts a process on the disk as it is. */
   restart(name: string): void {
     invariant(!this.isUp(name), "a disk has one process", { name });
-    const { id, list, isPermitted = true, join } = this.#the(this.#places, name);
-    const { founding, storageId } = this.disk(name);
-    const newClusterId = (): string => this.#newId("c");
+    const { id, list, join } = this.#the(this.#places, name);
+    const { founding, storageId, hasPermit: isPermitted } = this.disk(name);
+    const newClusterId = (): string => {
+      invariant(this.disk(name).hasPermit, "a charter is created only with a permit", { name });
+      return this.#newId("c");
+    };
     const forming =
       founding.type === "formed"
         ? undefined
@@ -165,12 +172,20 @@ export class FormingWorld {
   /** Ends the process and empties its disk. */
   wipe(name: string): void {
     this.crash(name);
-    this.#disks.set(name, this.#newDisk());
+    this.#disks.set(name, this.#newDisk(name));
   }
 
   /** Gives the next process at this place another member list. */
   relist(name: string, list: readonly ListedNode[]): void {
     this.#places.set(name, { ...this.#the(this.#places, name), list });
+  }
+
+  /** Leaves a permit on a disk that has no pledge, and tells its process, if there is one. */
+  permit(name: string): void {
+    const disk = this.disk(name);
+    if (disk.founding.type !== "unformed") return;
+    disk.hasPermit = true;
+    this.#step(name, { type: "permitted" });
   }
 
   tick(name: string): void {
@@ -322,6 +337,7 @@ export class FormingWorld {
       name,
     });
     disk.founding = founding;
+    disk.hasPermit = false;
     this.#pledges.set(disk.storageId, charter);
     if (founding.type === "formed") this.#checkFormed(name, charter);
   }
@@ -357,8 +373,9 @@ export class FormingWorld {
     return address ?? addressOf(id);
   }
 
-  #newDisk(): Disk {
-    return { storageId: this.#newId("d"), founding: { type: "unformed" } };
+  #newDisk(name: string): Disk {
+    const { isPermitted = true } = this.#the(this.#places, name);
+    return { storageId: this.#newId("d"), founding: { type: "unformed" }, hasPermit: isPermitted };
   }
 
   #newId(letter: string): string {

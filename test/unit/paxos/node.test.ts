@@ -73,8 +73,8 @@ describe("a cluster", () => {
 
   test("of one node is formed only with `init`", async () => {
     world = new NodeWorld(1);
-    await expect(world.start(1)).rejects.toThrow(
-      /TSO_INVALID_OPTION: node 1 is the only node in the peer list.*--init/,
+    await expect(world.start(1, { init: false })).rejects.toThrow(
+      /TSO_INVALID_OPTION: \/data has no data: .*--init/,
     );
     await world.start(1, { init: true });
     await world.apply("alone");

@@ -287,7 +287,7 @@ class Run implements Surroundings {
     };
     const { node } = await (joins
       ? world.join(id, { ...options, join: { through: world.ids.map(addressOf), address } })
-      : world.start(id, { ...options, init: nodes === 1 && place.caller === undefined }));
+      : world.start(id, options));
     place.caller = new Caller(this, node, probe);
     place.caller.watchLeadership().catch(history.report);
     world.expectFailure(node).catch((error: unknown) => {

@@ -132,8 +132,8 @@ describe("a list of one", () => {
     newClusterId: () => idOf("c"),
   } as const;
 
-  test("forms immediately with init", () => {
-    const forming = new Forming({ ...alone, init: true });
+  test("forms immediately with the permission", () => {
+    const forming = new Forming({ ...alone, isPermitted: true });
     const charter: Charter = {
       clusterId: idOf("c"),
       founders: [{ id: one, storageId: idOf("a"), address: addressOf(1) }],
@@ -148,19 +148,19 @@ describe("a list of one", () => {
     expect(forming.step([{ type: "written" }])).toMatchObject({ formed: charter });
   });
 
-  test("does not form without init, because a lost mount must not become an empty cluster", () => {
-    expect(() => new Forming(alone)).toThrow(
-      /^TSO_INVALID_OPTION: node 1 is the only node in the peer list.*--init/,
-    );
+  test("does not form without it, because a lost mount must not become an empty cluster", () => {
+    const forming = new Forming(alone);
+    expect(forming.step([{ type: "tick" }]).persist).toBeUndefined();
+    expect(forming.step([{ type: "permitted" }, { type: "tick" }]).persist?.type).toBe("pledged");
   });
 
-  test("forms without init if its disk is already pledged", () => {
+  test("forms without it if its disk is already pledged", () => {
     const world = new FormingWorld();
-    world.place("1", { id: 1, list: listed(1), init: true });
+    world.place("1", { id: 1, list: listed(1) });
     world.restart("1");
     world.tick("1");
     world.crash("1", "kept");
-    world.relist("1", listed(1));
+    expect(world.disk("1").hasPermit).toBe(false);
     world.restart("1");
     world.rounds(1);
     expect(formedNames(world)).toEqual(["1"]);
@@ -542,6 +542,7 @@ function newForming(options: Partial<ConstructorParameters<typeof Forming>[0]> =
     storageId: idOf(`${node}`),
     list,
     founding: { type: "unformed" },
+    isPermitted: true,
     newClusterId: () => idOf("f"),
     ...options,
   });

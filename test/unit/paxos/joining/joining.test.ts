@@ -2,7 +2,6 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { NodeId } from "../../../../src/lib/base/ids.ts";
 import { FORMATS } from "../../../../src/lib/base/member-formats.ts";
-import { INIT_WARNING, nameOption } from "../../../../src/lib/base/option-names.ts";
 import type { MemberChange } from "../../../../src/paxos/core/model/configuration.ts";
 import type { ChangeOutcome } from "../../../../src/paxos/joining/admission.ts";
 import { answerCodec, questionCodec } from "../../../../src/paxos/joining/messages.ts";
@@ -124,22 +123,21 @@ describe("a new machine", () => {
     expect(node.node.status().problems.join()).toContain("no answer from node-1:7000");
   });
 
-  test("mentions init, with its warning, while it has no data and finds no cluster", async () => {
+  test("names its directory while it has no data and finds no cluster", async () => {
     const { node } = await joining(4);
     const { text } = await waitForWarning();
     for (const message of [text, node.status().problems.join()]) {
-      expect(message).toContain(nameOption("--init"));
-      expect(message).toContain(INIT_WARNING);
+      expect(message).toMatch(/^\/data has no data: .*because it was started without --peers/);
     }
   });
 
-  test("does not mention init if its host forbids a new cluster", async () => {
-    const { node } = await joining(4, { isFoundingForbidden: true });
-    const { text } = await waitForWarning();
-    expect([text, ...node.status().problems].join()).not.toContain("--init");
+  test("gives the reason if its host forbids a new cluster", async () => {
+    const { node } = await joining(4, { foundingObstacle: "its archive has data" });
+    expect(node.status().problems.join()).toContain("because its archive has data");
+    expect((await waitForWarning()).text).toMatch(/because its archive has data$/);
   });
 
-  test("does not mention init once it has found a cluster, even one without a leader", async () => {
+  test("does not report missing data once it has found a cluster, even one without a leader", async () => {
     await world.startAll();
     await world.apply("one");
     world.crash(2);
@@ -147,17 +145,17 @@ describe("a new machine", () => {
     await world.pass(10_000);
     const { node } = await joining(4);
     const { text } = await waitForWarning();
-    expect([text, ...node.status().problems].join()).not.toContain("--init");
+    expect([text, ...node.status().problems].join()).not.toContain("no data");
   });
 
-  test("does not mention init if it has data", async () => {
+  test("does not report missing data if it has data", async () => {
     await world.startAll();
     await joining(4);
     await world.until("it has an id", () => world.running(4).node.node === 4);
     for (const id of [1, 2, 3, 4]) world.crash(id);
     const { node } = await joining(4);
     const { text } = await waitForWarning();
-    expect([text, ...node.status().problems].join()).not.toContain("--init");
+    expect([text, ...node.status().problems].join()).not.toContain("no data");
   });
 
   test("is told why it cannot join", async () => {
@@ -300,7 +298,7 @@ describe("a founder that restarts with the join option", () => {
     ["is quiet if it names a member's alias", 3, { join: { through: ["alias:1"], address } }, []],
   ])("%s", async (_, nodes, options, ignored) => {
     world = new NodeWorld(nodes);
-    for (const id of world.ids) await world.start(id, { init: nodes === 1 });
+    for (const id of world.ids) await world.start(id);
     await world.apply("one");
     world.crash(1);
     await joining(1, options);

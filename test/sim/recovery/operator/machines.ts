@@ -23,8 +23,10 @@ import {
 export const MACHINES = [1, 2, 3, 4, 5];
 const RESTART_MS = 1_000;
 
-/** The flags of `serve paxos`, or the `--state-dir` of `serve file`. */
-export type Service = Partial<ServePaxosFlags> | { readonly stateDir: string };
+/** The flags of `serve paxos`, or those of `serve file`. */
+export type Service =
+  | Partial<ServePaxosFlags>
+  | { readonly stateDir: string; readonly init?: boolean };
 
 interface Server {
   readonly serving: Serving;
@@ -136,7 +138,7 @@ export class Machines extends SimulatedCluster<Server> {
       const { driver, node, logStatus } =
         "stateDir" in service
           ? {
-              driver: await fileDriver({ directory: service.stateDir, disk, create: false }),
+              driver: await fileDriver({ directory: service.stateDir, disk, create: service.init }),
               node: undefined,
               logStatus: undefined,
             }

@@ -149,7 +149,7 @@ export class NodeWorld {
       storage,
       machine,
       peers: this.peers,
-      init: founder !== undefined && storage.founding.type === "unformed",
+      init: options.init ?? (founder !== undefined && storage.founding.type === "unformed"),
       transport: this.network.transport(addressOf(id)),
       timers: this.timers,
       random: createPrng(id),

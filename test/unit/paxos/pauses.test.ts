@@ -8,7 +8,7 @@ afterEach(() => world.end());
 
 async function start(nodes = 3) {
   world = new NodeWorld(nodes);
-  for (const id of world.ids) await world.start(id, { init: nodes === 1 });
+  for (const id of world.ids) await world.start(id);
   await world.apply("first");
   await world.pass(300);
   if (nodes > 1) await world.running(nodes).node.transferLeadership();

@@ -85,7 +85,7 @@ function createPaxosStarter() {
   const world = new NodeWorld(1);
   onTestFinished(() => world.end());
   return async (machine: StateMachine) => {
-    const { node } = await world.start(1, { machine, init: true });
+    const { node } = await world.start(1, { machine });
     await world.leader();
     return { log: node, snapshot: () => node.snapshot({ deadlineMs: 10_000 }) };
   };

@@ -38,7 +38,7 @@ const CALLS: Record<string, (typo: object) => unknown> = {
   registerMetrics: (typo) =>
     withServer({}, (server) => registerMetrics({ server, registry: new Registry(), ...typo })()),
   memoryDriver: (typo) => t.memoryDriver({ leads: true, ...typo }).close(),
-  fileDriver: async (typo) => (await t.fileDriver({ ...place(), ...typo })).close(),
+  fileDriver: async (typo) => (await t.fileDriver({ ...place(), create: true, ...typo })).close(),
   openWal: async (typo) => (await t.openWal({ ...place(), node: 1, ...typo })).close(),
   takeBlocks: (typo) => t.takeBlocks({ key: "k", count: 1, claim: "c", ...typo }),
 };

@@ -8,6 +8,7 @@ import {
   type ServiceError,
   status,
 } from "@grpc/grpc-js";
+import { permitCluster } from "../../support/first-start.ts";
 import { ManagedNode, NodeGroup } from "../../support/processes/node-group.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import type { KeyOperation } from "../../support/simulators/checkers/linearizability.ts";
@@ -67,6 +68,7 @@ export class MapCluster extends NodeGroup {
     for (const index of [0, 1, 2]) {
       const address = `127.0.0.1:${ports[index + 3]}`;
       const directory = join(cluster.processes.directory(), "data");
+      if (index === 0) permitCluster(directory);
       const args = ["--import", "tsx", EXAMPLE, String(index + 1), peers, address, directory];
       const spawn = () =>
         cluster.processes.start(args, { program: process.execPath }).onLine("stdout", (line) => {

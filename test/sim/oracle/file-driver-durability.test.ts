@@ -59,7 +59,8 @@ function hasFailed(submitted: Submitted): boolean {
 }
 
 async function start(disk: Disk, segmentBytes: number, promised: Promised): Promise<Node> {
-  const driver = await fileDriver({ directory: DIRECTORY, segmentBytes, disk });
+  const create = promised.epoch === 0n; // The first start is repeated until it succeeds.
+  const driver = await fileDriver({ directory: DIRECTORY, create, segmentBytes, disk });
   const { value } = await driver.leadership()[Symbol.asyncIterator]().next();
   if (value?.role !== "leader") throw new Error("the driver must lead once it is open");
   expect(value.epoch, "epochs strictly increase").toBeGreaterThan(promised.epoch);
@@ -281,7 +282,8 @@ test("a start that cannot write a base fails with TSO_STORAGE", async () => {
   });
   const restartRepeatedly = async (): Promise<void> => {
     for (let starts = 0; starts < 10; starts++) {
-      await (await fileDriver({ directory: DIRECTORY, segmentBytes: 4_096, disk })).close();
+      const create = starts === 0;
+      await (await fileDriver({ directory: DIRECTORY, create, segmentBytes: 4_096, disk })).close();
     }
   };
   await expect(restartRepeatedly()).rejects.toMatchObject({ code: "TSO_STORAGE" });

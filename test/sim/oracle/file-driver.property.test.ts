@@ -100,7 +100,8 @@ class Expected {
   #epoch = 0n;
 
   async start(disk: FaultyDisk): Promise<Node> {
-    const driver = await fileDriver({ ...OPTIONS, disk });
+    // The first start is repeated until it succeeds.
+    const driver = await fileDriver({ ...OPTIONS, disk, create: this.#epoch === 0n });
     const { value } = await driver.leadership()[Symbol.asyncIterator]().next();
     assert.ok(
       value?.role === "leader" && value.epoch > this.#epoch,

@@ -96,7 +96,8 @@ class Replicas {
   #late: { view: ReturnType<OracleMachine["capture"]>; log: [Uint8Array, Epoch][] } | undefined;
 
   async open(): Promise<void> {
-    this.#driver = await fileDriver({ directory: "/data", disk: this.#disk, segmentBytes: 4_096 });
+    const place = { directory: "/data", disk: this.#disk, segmentBytes: 4_096 };
+    this.#driver = await fileDriver({ ...place, create: this.#under.epoch === 0n });
     // The driver leads for as long as it has a subscriber.
     const { value } = await this.#driver.leadership()[Symbol.asyncIterator]().next();
     this.#under.epoch = value.epoch;

@@ -5,6 +5,7 @@ import { fileDriver, OracleClient, OracleServer } from "tsoracle";
 import { defineMachine, startNode, table } from "tsoracle/app";
 import { afterAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { silentLogger } from "../../../../src/lib/base/logger.ts";
+import { isEmpty } from "../../../support/first-start.ts";
 import { Processes } from "../../../support/processes/server-process.ts";
 import { isRocksdbMissing } from "../../../support/tools.ts";
 
@@ -86,7 +87,9 @@ for (const storage of ["file", "wal", "rocksdb"] as const) {
 test("an empty path does not stand for the working directory", async () => {
   const cwd = vi.spyOn(process, "cwd").mockReturnValue(processes.directory());
   onTestFinished(() => cwd.mockRestore());
-  await expect(fileDriver({ directory: "" })).rejects.toMatchObject({ code: "TSO_STORAGE" });
+  await expect(fileDriver({ directory: "", create: true })).rejects.toMatchObject({
+    code: "TSO_STORAGE",
+  });
 });
 
 interface Issuer {
@@ -103,7 +106,7 @@ async function keepBusy(server: Issuer): Promise<void> {
 
 /** The server's segments are small, so that it keeps creating files. */
 async function startOnFile(directory: string): Promise<Issuer> {
-  const driver = await fileDriver({ directory, segmentBytes: 4096 });
+  const driver = await fileDriver({ directory, create: isEmpty(directory), segmentBytes: 4096 });
   const server = await OracleServer.start({ driver, listen: "127.0.0.1:0", logger: silentLogger });
   const client = OracleClient.connect(server.address ?? "");
   const close = async (): Promise<void> => {
@@ -117,7 +120,8 @@ async function startOnFile(directory: string): Promise<Issuer> {
 
 /** The node takes frequent snapshots, so that it keeps creating files. */
 async function startOnLog(directory: string, storage: "wal" | "rocksdb"): Promise<Issuer> {
-  const common = { machines: { ledger }, logger: silentLogger, deadlineMs: 60_000, init: true };
+  const init = isEmpty(directory);
+  const common = { machines: { ledger }, logger: silentLogger, deadlineMs: 60_000, init };
   const node = await startNode({ ...common, directory, storage, core: { snapshotEntries: 10 } });
   const close = () => node.close();
   onTestFinished(close);

@@ -13,6 +13,7 @@ import { realTimers } from "../../../../src/lib/platform/timers.ts";
 import { PaxosNode } from "../../../../src/paxos/node/node.ts";
 import { openWal } from "../../../../src/paxos/storage/wal.ts";
 import { MemoryNetwork } from "../../../../src/paxos/transport/memory.ts";
+import { isEmpty } from "../../../support/first-start.ts";
 import { ListMachine } from "../../../support/paxos/node-world.ts";
 import { Processes } from "../../../support/processes/server-process.ts";
 
@@ -53,10 +54,10 @@ async function startNode(directory: string, disk: Disk) {
   const machine = new ListMachine();
   const network = new MemoryNetwork({ timers: realTimers });
   const node = await PaxosNode.start({
+    init: isEmpty(directory),
     storage: await openWal({ directory, node: 1, disk }),
     machine,
     peers: "1=node-1:7000",
-    init: true,
     transport: network.transport("node-1:7000"),
   });
   for await (const { role } of node.leadership()) if (role === "leader") break;

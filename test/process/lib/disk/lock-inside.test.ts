@@ -14,7 +14,9 @@ import { createJournal } from "../../../../src/lib/disk/journal.ts";
 import { lockInside } from "../../../../src/lib/disk/lock-inside.ts";
 import { LockSocket } from "../../../../src/lib/disk/lock-socket.ts";
 import { nodeDisk } from "../../../../src/lib/disk/node-disk.ts";
+import { initFileDirectory } from "../../../../src/oracle/drivers/file.ts";
 import { checkRocksBinding } from "../../../../src/paxos/storage/rocksdb/thread.ts";
+import { permitCluster } from "../../../support/first-start.ts";
 import { reservePorts } from "../../../support/processes/ports.ts";
 import { Processes } from "../../../support/processes/server-process.ts";
 
@@ -155,7 +157,7 @@ const WITHOUT_BOOT_ID = [
 test.runIf(spawnSync("unshare", [...WITHOUT_BOOT_ID, "true"]).status === 0)(
   "without a boot ID, a server treats the socket of an earlier server as another machine's",
   async () => {
-    const args = ["--listen", "127.0.0.1:0", "--state-dir", processes.directory()];
+    const args = await initialise("file", processes.directory());
     const options = { wrapper: ["unshare", ...WITHOUT_BOOT_ID] };
     const first = processes.start(args, options);
     await first.serving();
@@ -169,7 +171,7 @@ test.runIf(spawnSync("unshare", [...WITHOUT_BOOT_ID, "true"]).status === 0)(
 const node =
   (engine: string) =>
   (directory: string, [port, serves]: readonly number[]) => [
-    ...["serve", "paxos", "--data-dir", directory, "--node-id", "1", "--init"],
+    ...["serve", "paxos", "--data-dir", directory, "--node-id", "1"],
     ...["--peers", `1=127.0.0.1:${port}`, "--tso-peers", `1=127.0.0.1:${serves}`],
     ...["--storage", engine],
   ];
@@ -179,7 +181,10 @@ const SERVE = {
   rocksdb: node("rocksdb"),
 };
 
-async function commandOf(kind: keyof typeof SERVE, directory: string): Promise<readonly string[]> {
+/** Returns the arguments of every start. */
+async function initialise(kind: keyof typeof SERVE, directory: string): Promise<readonly string[]> {
+  if (kind === "file") await initFileDirectory({ directory });
+  else permitCluster(directory);
   const ports = await reservePorts(2);
   return [...SERVE[kind](directory, ports), "--listen", `127.0.0.1:${ports[1]}`];
 }
@@ -189,7 +194,7 @@ describe.runIf(hasNamespaces)("of two servers in network namespaces of their own
     "the second is refused, and serves immediately when the first is killed (%s)",
     async (kind) => {
       const directory = join(processes.directory(), "data");
-      const args = await commandOf(kind, directory);
+      const args = await initialise(kind, directory);
       const first = processes.start(args, { wrapper: ELSEWHERE });
       await first.leading();
       expect(await processes.run(args, { wrapper: ELSEWHERE })).toMatchObject({
@@ -197,8 +202,7 @@ describe.runIf(hasNamespaces)("of two servers in network namespaces of their own
         stderr: expect.stringContaining("by another process, possibly in another container"),
       });
       await first.kill();
-      const restart = args.filter((arg) => arg !== "--init");
-      const next = processes.start(restart, { wrapper: ELSEWHERE });
+      const next = processes.start(args, { wrapper: ELSEWHERE });
       await next.leading();
       expect(next.stderr).not.toContain('"level":"warn"');
       expect(await next.stop()).toMatchObject({ code: 0 });
@@ -211,7 +215,7 @@ test.runIf(process.platform === "linux").each(["file", "wal"] as const)(
   "a server exits when its lock is removed, as in a takeover by another machine (%s)",
   async (kind) => {
     const directory = join(processes.directory(), "data");
-    const server = processes.start(await commandOf(kind, directory));
+    const server = processes.start(await initialise(kind, directory));
     await server.leading();
     const log = kind === "file" ? directory : join(directory, "log");
     for (const name of socketsIn(directory)) rmSync(join(log, name));
@@ -226,7 +230,7 @@ test.runIf(process.platform === "linux").each(["file", "wal"] as const)(
   "a server removes the socket that a killed one has left (%s)",
   async (kind) => {
     const directory = join(processes.directory(), "data");
-    const args = await commandOf(kind, directory);
+    const args = await initialise(kind, directory);
     const killed = processes.start(args);
     await killed.leading();
     await killed.kill();

@@ -98,7 +98,7 @@ describe("a directory that a process holds", () => {
         expect(holder.met).toBe("holds");
         for (const other of names) {
           expect(
-            await codeOf(fileDriver({ directory: other, segmentBytes: 4_096 })),
+            await codeOf(fileDriver({ directory: other, create: true, segmentBytes: 4_096 })),
             `${other} while ${name} is held`,
           ).toBe("TSO_LOCKED");
           expect(await codeOf(lockDirectory(other))).toBe("TSO_LOCKED");
@@ -149,7 +149,7 @@ describe("a directory that a process holds", () => {
 
   test("is released when its driver is closed", async () => {
     const directory = await newDirectory();
-    const driver = await fileDriver({ directory, segmentBytes: 4_096 });
+    const driver = await fileDriver({ directory, create: true, segmentBytes: 4_096 });
     expect((await start("driver", directory)).met).toBe("TSO_LOCKED");
     await driver.close();
     expect((await start("driver", directory)).met).toBe("holds");

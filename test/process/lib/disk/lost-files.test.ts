@@ -7,6 +7,7 @@ import { afterAll, describe, expect, onTestFinished, test } from "vitest";
 import { silentLogger } from "../../../../src/lib/base/logger.ts";
 import { createJournal } from "../../../../src/lib/disk/journal.ts";
 import { nodeDisk } from "../../../../src/lib/disk/node-disk.ts";
+import { isEmpty } from "../../../support/first-start.ts";
 import { Processes } from "../../../support/processes/server-process.ts";
 import { isRocksdbMissing } from "../../../support/tools.ts";
 
@@ -24,7 +25,7 @@ function prepare() {
   const directory = join(cwd, "data");
   const start = async (storage: "wal" | "rocksdb") => {
     const common = { machines: { ledger }, logger: silentLogger, deadlineMs: 60_000 };
-    const node = await startNode({ ...common, directory, storage, init: true });
+    const node = await startNode({ ...common, directory, storage, init: isEmpty(directory) });
     onTestFinished(() => node.close());
     return node;
   };

@@ -5,6 +5,7 @@ import { isDeepStrictEqual } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { type AppNode, defineMachine, startNode, table } from "../../../../src/app/index.ts";
 import { silentLogger } from "../../../../src/lib/base/logger.ts";
+import { permitCluster } from "../../../support/first-start.ts";
 import { findSamples, ROOT, readFile } from "../../../support/manual.ts";
 import { reservePorts } from "../../../support/processes/ports.ts";
 import { Processes } from "../../../support/processes/server-process.ts";
@@ -113,6 +114,7 @@ test(`a field is added to ${ROWS} rows under load, and only calls that require i
     expect(failures).toEqual([]);
   }
 
+  permitCluster(join(root, "1"));
   let [node] = await Promise.all([start(1, old), start(2, old), start(3, old)]);
   for (let from = 0; from < ROWS; from += BATCH) {
     const batch = Array.from({ length: BATCH }, (_, n) => ({ id: `${from + n}`, cents: n + 1 }));

@@ -2,6 +2,7 @@
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterEach, expect, test, vi } from "vitest";
+import { permitCluster } from "../../../support/first-start.ts";
 import { reservePorts } from "../../../support/processes/ports.ts";
 import { Processes, type Running } from "../../../support/processes/server-process.ts";
 import { isNightly } from "../../../support/seeds.ts";
@@ -16,6 +17,7 @@ afterEach(() => processes.end());
 
 async function startFull(shape: string) {
   const root = processes.directory();
+  permitCluster(join(root, "1"));
   const peers = (await reservePorts(3)).map((port, at) => `${at + 1}=127.0.0.1:${port}`).join();
   const start = (id: number, heapMib = 128) =>
     processes.start([join(root, `${id}`), `${id}`, peers], {

@@ -30,7 +30,15 @@ test("a single node grows to five and shrinks to three under load", {
   const endpoints = nodes.map(({ endpoint }) => endpoint);
 
   const old = join(root, "single");
-  const single = processes.start(["serve", "file", "--listen", first.endpoint, "--state-dir", old]);
+  const single = processes.start([
+    "serve",
+    "file",
+    "--listen",
+    first.endpoint,
+    "--state-dir",
+    old,
+    "--init",
+  ]);
   await single.serving();
   client = OracleClient.connect(endpoints, { deadlineMs: 60_000 });
   const before = new CallLoad(client, 2);

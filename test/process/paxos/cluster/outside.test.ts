@@ -2,6 +2,8 @@
  * The standalone cluster, checked from outside: three real processes, and clients made from
  * `proto/` alone, which share no code with `src`.
  */
+
+import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { status } from "@grpc/grpc-js";
 import { afterEach, expect, test } from "vitest";
@@ -11,6 +13,7 @@ import {
   type TimestampGrant,
 } from "../../../../src/testing/checkers/oracle.ts";
 import { checkSequence, type SequenceRequest } from "../../../../src/testing/checkers/sequences.ts";
+import { permitCluster } from "../../../support/first-start.ts";
 import { reservePorts } from "../../../support/processes/ports.ts";
 import { Processes, type Running } from "../../../support/processes/server-process.ts";
 
@@ -28,14 +31,15 @@ test("clients that know only the .proto files follow the leader's hints through 
   const endpointOf = (id: Id): string => `127.0.0.1:${ports[id - 1]}`;
   const listOf = (from: number): string =>
     IDS.map((id) => `${id}=127.0.0.1:${ports[from + id - 1]}`).join(",");
-  const directories = new Map(IDS.map((id) => [id, processes.directory()]));
+  const root = processes.directory();
+  permitCluster(join(root, "1"));
   const nodes = new Map<Id, Running>();
   const start = (id: Id): void => {
     const flags = {
       "node-id": id,
       peers: listOf(3),
       "tso-peers": listOf(0),
-      "data-dir": directories.get(id),
+      "data-dir": join(root, `${id}`),
     };
     nodes.set(
       id,

@@ -13,6 +13,7 @@ import {
   checkTimestampOrder,
   type TimestampGrant,
 } from "../../../../src/testing/checkers/oracle.ts";
+import { permitCluster } from "../../../support/first-start.ts";
 import { reservePorts } from "../../../support/processes/ports.ts";
 import type { OracleProcessOptions } from "../../../support/processes/programs/oracle-process.ts";
 import { Processes, type Running } from "../../../support/processes/server-process.ts";
@@ -211,6 +212,7 @@ async function startNodes(): Promise<void> {
       directory: processes.directory(),
       ...OPTIONS,
     };
+    if (id === 1) permitCluster(options.directory);
     const node = processes.start([JSON.stringify(options)], { script: NODE });
     const address = await node.serving();
     const connections = Array.from({ length: CONNECTIONS }, () => new Stubs(address));

@@ -6,6 +6,7 @@ import { startNode } from "tsoracle/app";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { OracleClient } from "../../../../src/client/index.ts";
 import { silentLogger } from "../../../../src/lib/base/logger.ts";
+import { permitCluster } from "../../../support/first-start.ts";
 import { Machines } from "../../../support/processes/machines.ts";
 import { reservePorts } from "../../../support/processes/ports.ts";
 import { Processes, type Running } from "../../../support/processes/server-process.ts";
@@ -58,6 +59,7 @@ describe.skipIf(await isRocksdbMissing())("on RocksDB with grpc-js peers", () =>
     const processes = new Processes();
     onTestFinished(() => processes.end());
     const root = processes.directory();
+    permitCluster(join(root, "1"));
     const peers = (await reservePorts(3)).map((port, at) => `${at + 1}=127.0.0.1:${port}`).join();
     const start = (id: number): Running =>
       processes.start([join(root, `${id}`), `${id}`, peers, "1", JSON.stringify(OPTIONS)], {
@@ -142,6 +144,7 @@ describe.skipIf(await isRocksdbMissing())("on RocksDB with grpc-js peers", () =>
  * entries. Returns the numbers that were allocated.
  */
 async function createCompactedLogs(machines: Machines): Promise<number[]> {
+  permitCluster(machines.node(1).directory);
   const founders = machines.all.slice(0, 3);
   const peers = founders.map(({ number, address }) => `${number}=${address}`).join();
   const nodes = await Promise.all(

@@ -2,6 +2,7 @@
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { permitCluster } from "../../../support/first-start.ts";
 import { reservePorts } from "../../../support/processes/ports.ts";
 import { logLines, Processes, type Running } from "../../../support/processes/server-process.ts";
 import { until } from "../../../support/until.ts";
@@ -41,6 +42,7 @@ async function expectAllServeWithoutRows(): Promise<void> {
 }
 
 beforeAll(async () => {
+  permitCluster(join(root, "1"));
   for (const id of [1, 2, 3]) start(id, id === 3 ? 1 : 2);
   await until(
     "version 1 is active",

@@ -301,6 +301,7 @@ test("every node of an application's cluster answers", async () => {
     const node = await startNode({
       id,
       peers,
+      init: true,
       machines: {},
       directory: join(directory, `${id}`),
       logger: silentLogger,

@@ -6,6 +6,7 @@ import { type AppNode, defineMachine, startNode, table } from "../../../../src/a
 import type { Machines } from "../../../../src/app/node/options.ts";
 import { silentLogger } from "../../../../src/lib/base/logger.ts";
 import type { Status } from "../../../../src/server/monitoring/status.ts";
+import { permitCluster } from "../../../support/first-start.ts";
 import { runInProcess } from "../../../support/in-process.ts";
 import { reservePorts } from "../../../support/processes/ports.ts";
 import { Processes } from "../../../support/processes/server-process.ts";
@@ -218,6 +219,7 @@ async function prepareCluster() {
   const ports = await reservePorts(IDS.length);
   const peers = IDS.map((id) => `${id}=127.0.0.1:${ports[id - 1]}`).join(",");
   const directory = processes.directory();
+  permitCluster(`${directory}/1`);
   return async <M extends Machines>(id: number, machines: M): Promise<AppNode<M>> => {
     await nodes.get(id)?.close();
     const node = await startNode({

@@ -22,6 +22,7 @@ afterAll(async () => {
 });
 
 const ON = { TSORACLE_NO_METRICS: "false" };
+const FIRST_START = ["--init", "--listen", "127.0.0.1:0"] as const;
 const ANY = ["--metrics-listen", "127.0.0.1:0"] as const;
 
 /** A command that serves metrics, and the address of its port for them. */
@@ -44,10 +45,7 @@ const serveFile = (
   args: readonly string[] = [],
   options?: StartOptions,
 ): ReturnType<typeof start> =>
-  start(
-    ["--listen", "127.0.0.1:0", "--state-dir", processes.directory(), ...ANY, ...args],
-    options,
-  );
+  start([...FIRST_START, "--state-dir", processes.directory(), ...ANY, ...args], options);
 
 /** Status and text. */
 async function ask(address: string, path: string, accept = "*/*"): Promise<string> {
@@ -131,7 +129,7 @@ test("a node of a cluster answers while it waits for the others, and says why it
   const clients = (await reservePorts(3)).map((port, index) => `${index + 1}=127.0.0.1:${port}`);
   const { running, address } = await start([
     ...["serve", "paxos", "--node-id", "1", "--data-dir", join(processes.directory(), "1")],
-    ...["--peers", peers.join(","), "--tso-peers", clients.join(","), ...ANY],
+    ...["--peers", peers.join(","), "--tso-peers", clients.join(","), "--init", ...ANY],
   ]);
   await expectAnswers(address);
   await expect
@@ -176,7 +174,7 @@ describe("an address that is taken", () => {
     writeFileSync(config, JSON.stringify({ "metrics-listen": "127.0.0.1:9551" }));
     const given = [[], ["--metrics-listen", "127.0.0.1:9551"], ["--config", config]];
     for (const more of given) {
-      const args = ["--listen", "127.0.0.1:0", "--state-dir", processes.directory(), ...more];
+      const args = [...FIRST_START, "--state-dir", processes.directory(), ...more];
       const running = processes.start(args, { env: ON });
       await running.serving();
       const { stderr } = await running.stop();
@@ -189,7 +187,7 @@ describe("an address that is taken", () => {
     const directory = join(processes.directory(), "new");
     const config = join(processes.directory(), "tsoracle.json");
     writeFileSync(config, JSON.stringify({ "metrics-listen": address }));
-    const args = ["--listen", "127.0.0.1:0", "--state-dir", directory];
+    const args = [...FIRST_START, "--state-dir", directory];
     const given: readonly (readonly [readonly string[], Record<string, string>])[] = [
       [["--metrics-listen", address], {}],
       [[], { TSORACLE_METRICS_LISTEN: address }],
@@ -208,7 +206,7 @@ describe("an address that is taken", () => {
 
   test("does not matter without metrics", async () => {
     const address = await taken(0);
-    const off = ["--listen", "127.0.0.1:0", "--metrics-listen", address, "--state-dir"];
+    const off = [...FIRST_START, "--metrics-listen", address, "--state-dir"];
     const running = processes.start([...off, processes.directory(), "--no-metrics"], { env: ON });
     await running.serving();
     await running.stop();

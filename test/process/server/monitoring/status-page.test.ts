@@ -207,7 +207,10 @@ describe.skipIf(isMissing("chromium"))("the status page", () => {
     mayFail = true;
     await open(`http://${port.address}/`, PHONE);
     expect(await textOf("summary")).toBe("This node is starting.");
-    const driver = await fileDriver({ directory: join(processes.directory(), "file") });
+    const driver = await fileDriver({
+      directory: join(processes.directory(), "file"),
+      create: true,
+    });
     const server = await OracleServer.start({ driver });
     port.watch(server);
     await expect.poll(() => textOf("summary")).toBe("This server is serving clients.");

@@ -110,7 +110,7 @@ function onSharedRow(): DriverUnderTest {
 }
 
 async function onFiles(options: FileDriverOptions): Promise<DriverUnderTest> {
-  let driver: ConsensusDriver = await fileDriver(options);
+  let driver: ConsensusDriver = await fileDriver({ ...options, create: true });
   return {
     driver,
     reopen: async () => {

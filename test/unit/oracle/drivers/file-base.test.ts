@@ -31,7 +31,7 @@ const warnings: string[] = [];
 beforeEach(async () => {
   disk = new FaultyDisk();
   warnings.splice(0);
-  ({ driver, leader } = await start(disk));
+  ({ driver, leader } = await start(disk, { create: true }));
   await driver.submit({
     type: "take-over",
     epoch: leader,
@@ -45,9 +45,10 @@ beforeEach(async () => {
   }
 });
 
-async function start(on: FaultyDisk) {
+async function start(on: FaultyDisk, { create = false } = {}) {
   const opened = await fileDriver({
     directory: DIRECTORY,
+    create,
     segmentBytes: 8_192,
     disk: on,
     logger: { ...silentLogger, warn: ({ event }) => warnings.push(`${event}`) },

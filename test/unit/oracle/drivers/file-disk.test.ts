@@ -6,7 +6,7 @@ import { runServing, settle } from "../../../support/oracle/serving.ts";
 
 test("flushes are counted, a write that hangs is seen, and no reading touches the disk", async () => {
   const disk = new FaultyDisk();
-  const driver = await fileDriver({ directory: "/data", disk, segmentBytes: 4096 });
+  const driver = await fileDriver({ directory: "/data", create: true, disk, segmentBytes: 4096 });
   expect(driver.disk?.()).toMatchObject({ writingForMs: 0, freeBytes: undefined });
   const { serving } = runServing({ driver });
   for await (const { type } of serving.states()) if (type === "serving") break;

@@ -83,35 +83,87 @@ describe("a directory that is made with a seed", () => {
 
   test("must not be in use", async () => {
     const place = inMemory();
-    await open(place);
+    await open({ ...place, create: true });
     expect(await refusalOf(initFileDirectory(place))).toMatchObject({ code: "TSO_LOCKED" });
     expect(await refusalOf(fileDriver(place))).toMatchObject({ code: "TSO_LOCKED" });
   });
 });
 
 describe("a directory without data", () => {
-  test("is created and logged, unless `create` is false", async () => {
+  test.each([undefined, false])(
+    "is refused, and not created, if `create` is %s",
+    async (create) => {
+      const place = inMemory();
+      const refused = {
+        code: "TSO_WRONG_FORMAT",
+        message: expect.stringMatching(
+          `${DIRECTORY} has no data.*path.*backup.*start at 0.*tsoracle init --state-dir ${DIRECTORY}.*create: true`,
+        ),
+      };
+      expect(await refusalOf(fileDriver({ ...place, create }))).toMatchObject(refused);
+      expect(await place.disk.list(DIRECTORY).catch(() => "missing")).toBe("missing");
+      await place.disk.makeDirectory(DIRECTORY);
+      expect(await refusalOf(fileDriver({ ...place, create }))).toMatchObject(refused);
+      expect(await place.disk.list(DIRECTORY)).toEqual([]);
+    },
+  );
+
+  test("is created and logged with `create`", async () => {
     const place = inMemory();
     const said = recorded();
-    expect(await refusalOf(fileDriver({ ...place, create: false }))).toMatchObject({
-      code: "TSO_WRONG_FORMAT",
-      message: expect.stringMatching(
-        `${DIRECTORY} contains no data.*path.*backup.*start at 0.*tsoracle init`,
-      ),
-    });
-    expect(await place.disk.list(DIRECTORY).catch(() => "missing")).toBe("missing");
-    const { driver, leaderEpoch } = await open({ ...place, logger: said.logger });
+    const { driver, leaderEpoch } = await open({ ...place, create: true, logger: said.logger });
     expect(leaderEpoch).toBe(1n);
     expect(said.lines).toEqual(["info: the directory is empty: starting with new data"]);
     await driver.close();
-    expect((await open({ ...place, create: false })).leaderEpoch).toBe(2n);
+    expect((await open(place)).leaderEpoch).toBe(2n);
   });
 
   test("with an unfinished journal counts as one without data", async () => {
     const place = inMemory();
     await place.disk.makeDirectory(DIRECTORY);
     await place.disk.create(segmentPath(1).replace(".seg", ".tmp"));
-    expect((await open(place)).leaderEpoch).toBe(1n);
+    await expect(fileDriver(place)).rejects.toThrow("has no data");
+    expect((await open({ ...place, create: true })).leaderEpoch).toBe(1n);
+  });
+});
+
+describe("`create`", () => {
+  test("can be repeated until a server has taken over", async () => {
+    const place = { ...inMemory(), create: true };
+    await initFileDirectory(place);
+    for (const epoch of [1n, 2n]) {
+      const { driver, leaderEpoch } = await open(place);
+      expect(leaderEpoch).toBe(epoch);
+      await driver.close();
+    }
+    await (await led(place)).driver.close();
+    await expect(fileDriver(place)).rejects.toThrow("already has data");
+  });
+
+  test.each<[string, (epoch: Epoch) => OracleCommand]>([
+    ["a high water", takeOver],
+    ["a sequence", () => grant("key")],
+  ])("is refused on a directory with %s, which stays unchanged", async (_, use) => {
+    const place = inMemory();
+    const { driver, leaderEpoch } = await open({ ...place, create: true });
+    expect(await driver.submit(use(leaderEpoch))).toMatchObject({ type: "applied" });
+    await driver.close();
+    const before = await contentsOf(place.disk);
+    expect(await refusalOf(fileDriver({ ...place, create: true }))).toMatchObject({
+      code: "TSO_INVALID_OPTION",
+      message: expect.stringMatching(`${DIRECTORY} already has data.*create: true`),
+    });
+    expect(await contentsOf(place.disk)).toEqual(before);
+    expect((await open(place)).leaderEpoch).toBe(leaderEpoch + 1n);
+  });
+
+  test.each(["false", "true", 1, 0])("%j is refused before the disk is touched", async (create) => {
+    const place = inMemory();
+    expect(await refusalOf(fileDriver({ ...place, create: create as never }))).toMatchObject({
+      code: "TSO_INVALID_OPTION",
+      message: expect.stringMatching(/create is .*true or false/),
+    });
+    expect(place.disk.operations).toBe(0);
   });
 });
 
@@ -132,6 +184,7 @@ describe("segmentBytes", () => {
 
   test("may differ from start to start", async () => {
     const place = inMemory();
+    await initFileDirectory(place);
     let next = 0n;
     for (const segmentBytes of [4_096, 16_384, 4_096, undefined]) {
       const { driver } = await led({ ...place, segmentBytes });
@@ -148,7 +201,7 @@ describe("segmentBytes", () => {
 describe("restarts", () => {
   test("keep the state, and the number of segments bounded, however many there are", async () => {
     const place = inMemory();
-    const { driver: first } = await led(place);
+    const { driver: first } = await led({ ...place, create: true });
     await first.submit({
       type: "sequence",
       groups: range(1, 100).map((key) => [{ key: `key ${key}`, count: key }]),
@@ -168,6 +221,7 @@ describe("restarts", () => {
 
   test("after each commit keep everything that was committed", async () => {
     const place = inMemory();
+    await initFileDirectory(place);
     let shown = "";
     for (let restart = 0; restart < 30; restart++) {
       const { driver, leaderEpoch } = await open(place);
@@ -191,7 +245,7 @@ describe("restarts", () => {
 
 test("blocks of one sequence that share a flush take no more disk space than one", async () => {
   const place = inMemory();
-  const { driver } = await led(place);
+  const { driver } = await led({ ...place, create: true });
   await Promise.all([
     driver.submit(grant("other")),
     ...range(1, 1_000).map(() => driver.submit(grant("key"))),
@@ -210,7 +264,7 @@ test("blocks of one sequence that share a flush take no more disk space than one
 describe("compaction", () => {
   test("keeps the state and deletes what came before it, however long the server runs", async () => {
     const place = inMemory();
-    const { driver, leaderEpoch } = await led(place);
+    const { driver, leaderEpoch } = await led({ ...place, create: true });
     const written = { bytes: 0, most: 0 };
     place.disk.before = async ({ name }) => {
       if (name === "link") written.bytes += 4_096;
@@ -235,7 +289,7 @@ describe("compaction", () => {
 
   test("costs in proportion to what is written: a large state is not rewritten at every roll", async () => {
     const place = inMemory();
-    const { driver } = await led(place);
+    const { driver } = await led({ ...place, create: true });
     for (let part = 0; part < 4; part++) {
       await driver.submit({
         type: "sequence",
@@ -257,7 +311,7 @@ describe("compaction", () => {
 describe("a clock that is too far ahead", () => {
   test("is refused by take-over, and accepted if more is allowed", async () => {
     const place = inMemory();
-    const { driver: first } = await led(place);
+    const { driver: first } = await led({ ...place, create: true });
     await first.close();
     const { driver, leaderEpoch } = await open(place);
     const now = NOW + 2 * DAY_MS;
@@ -384,7 +438,7 @@ describe("refuses with a clear error, and without writing:", () => {
 
 test("a write that a crash interrupted is removed and logged", async () => {
   const place = inMemory();
-  const { driver } = await led(place);
+  const { driver } = await led({ ...place, create: true });
   place.disk.before = ({ name }) => {
     if (name === "datasync") throw new Error("EIO");
   };
@@ -406,7 +460,7 @@ test("a write that a crash interrupted is removed and logged", async () => {
 
 test("a full device ends the driver with a clear error, and nothing is lost", async () => {
   const place = inMemory();
-  const { driver, leaderEpoch } = await led(place);
+  const { driver, leaderEpoch } = await led({ ...place, create: true });
   place.disk.capacityBytes = 4_096 + 100;
   let highWater = 0;
   for (let turn = 1; ; turn++) {
@@ -436,7 +490,7 @@ test("a full device ends the driver with a clear error, and nothing is lost", as
 
 test("a failed disk ends the leadership with its error, and everything after it is not applied", async () => {
   const place = inMemory();
-  const { driver, leaderEpoch, events } = await led(place);
+  const { driver, leaderEpoch, events } = await led({ ...place, create: true });
   const ended = events.next();
   place.disk.before = ({ name, path }) => {
     if (name === "datasync") throw Object.assign(new Error(`EIO: ${path}`), { code: "EIO" });
@@ -488,7 +542,7 @@ describe("on the file system", () => {
 
   test("damage is refused, and a directory with the restored file opens again", async () => {
     const place = { directory: parent, segmentBytes: 4_096 };
-    const { driver } = await led(place);
+    const { driver } = await led({ ...place, create: true });
     await driver.submit(grant("key"));
     await driver.close();
     const path = join(
@@ -544,7 +598,7 @@ async function led(options: FileDriverOptions): Promise<Led> {
 /** A closed directory: one full segment, and a second one with some frames in it. */
 async function twoSegments() {
   const place = inMemory();
-  const { driver, leaderEpoch } = await led(place);
+  const { driver, leaderEpoch } = await led({ ...place, create: true });
   const { length } = await place.disk.list(DIRECTORY);
   expect(length).toBe(1);
   for (let turn = 1; turn <= 2; turn++) {

@@ -51,7 +51,7 @@ async function onNodes(count: number): Promise<DriverUnderTest> {
   const others = world.ids.filter((id) => id !== FIRST);
   const start = async (id: number): Promise<ConsensusDriver> => {
     const machine = new OracleMachine();
-    const options = id === FIRST ? { init: count === 1 } : PATIENT;
+    const options = id === FIRST ? {} : PATIENT;
     const { node } = await world.start(id, {
       machine: envelope({ app: new TallyMachine(), oracle: machine }),
       ...options,
@@ -256,7 +256,6 @@ test("a machine that is not the log's own is detected at the first take-over, an
   try {
     const { node } = await world.start(FIRST, {
       machine: envelope({ oracle: new OracleMachine() }),
-      init: true,
     });
     const driver = logDriver({ log: channel(node, "oracle"), machine: new OracleMachine() });
     const served = await first(driver, ({ role }) => role === "leader");
@@ -282,7 +281,7 @@ test("a subscriber that leaves while it waits makes room for the next one", asyn
   const world = new NodeWorld(1);
   try {
     const machine = new OracleMachine();
-    const { node } = await world.start(FIRST, { machine, init: true });
+    const { node } = await world.start(FIRST, { machine });
     const driver = logDriver({ log: node, machine });
     const events = driver.leadership()[Symbol.asyncIterator]();
     let next = await events.next();
@@ -300,7 +299,7 @@ test("a machine serves one server at a time, even through separate drivers, beca
   const world = new NodeWorld(1);
   try {
     const machine = new OracleMachine();
-    const { node } = await world.start(FIRST, { machine, init: true });
+    const { node } = await world.start(FIRST, { machine });
     const driver = logDriver({ log: node, machine });
     const other = logDriver({ log: node, machine });
     const events = driver.leadership()[Symbol.asyncIterator]();

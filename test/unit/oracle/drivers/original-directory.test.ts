@@ -41,7 +41,7 @@ async function contents(): Promise<unknown> {
 async function expectRefused(reason: string): Promise<void> {
   const before = await contents();
   await expect(takeOver()).rejects.toThrow(reason);
-  await expect(fileDriver({ directory, disk })).rejects.toThrow(OracleError);
+  await expect(fileDriver({ directory, disk, create: true })).rejects.toThrow(OracleError);
   expect(await contents()).toEqual(before);
 }
 

@@ -4,7 +4,7 @@
  *
  *     --peers A,B,C          the HTTP addresses of all processes, in the same order on each
  *     --node N               this process's place in that list, from 1
- *     --init                 allows the first start on this log
+ *     --init                 allows the first start of the first process on this log
  *     --listen ADDRESS       serves the oracle over gRPC, which `tsoracle status` needs
  *     --monitoring ADDRESS   serves the status page, health checks and metrics
  *     --snapshot-entries N   the entries between snapshots, 10000 by default

@@ -63,7 +63,7 @@ test.skipIf(isMissing("nats-server"))(
     const fromSnapshot = [...flags, "--old-snapshots=billing", "--snapshots=second"];
     await expect(recover(...fromSnapshot)).rejects.toThrow('"invoices": 6');
     await recover(...fromSnapshot, "--next-invoice=6");
-    await service.start(["--snapshots=second"]);
+    await service.restart(["--snapshots=second"]);
     const republish = async (from: number) =>
       (await service.request("POST", `/republish?from=${from}`)).json();
     expect(await republish(0)).toEqual({ published: 6 });
@@ -76,7 +76,7 @@ test.skipIf(isMissing("nats-server"))(
     await service.waitForExits();
     await replaceStream("billing");
     await recover(...flags, `--backup=${backup}`, "--snapshots=third", "--next-invoice=9");
-    await service.start(["--snapshots=third"]);
+    await service.restart(["--snapshots=third"]);
     await service.issueOnEach();
     expect(new Set(service.numbers.values())).toEqual(new Set(Array(12).keys()));
     expect(await republish(0)).toEqual({ published: 6 });

@@ -4,11 +4,84 @@ const property = ["test/sim/backends/host-log/host-log.property.test.ts"] as con
 const answers = ["test/sim/backends/host-log/answers.property.test.ts"] as const;
 const disasters = ["test/sim/backends/host-log/recovery.property.test.ts"] as const;
 const examples = ["test/unit/backends/host-log/host-log.test.ts"] as const;
+const firstStart = ["test/unit/backends/host-log/first-start.test.ts"] as const;
 const deferral = ["test/unit/backends/host-log/snapshot-deferral.test.ts"] as const;
 const polling = ["test/unit/backends/host-log/polling.test.ts"] as const;
 const operations = ["test/unit/backends/host-log/operations.test.ts"] as const;
 
 export const HOST_LOG_MUTANTS: readonly Mutant[] = [
+  {
+    name: "a first start on a host's log needs no init",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/backends/host-log/first-start.ts",
+        find: "if (!this.#hasInit) {",
+        replace: "if (false) {",
+      },
+    ],
+    tests: firstStart,
+  },
+  {
+    name: "a first start on a host's log overlooks a command",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/backends/host-log/first-start.ts",
+        find: "record.body.commands.length > 0",
+        replace: "false",
+      },
+    ],
+    tests: firstStart,
+  },
+  {
+    name: "a first start on a host's log overlooks a leader's snapshot",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/backends/host-log/first-start.ts",
+        find: "this.#isUsed ||= epoch > 0",
+        replace: "void epoch",
+      },
+    ],
+    tests: firstStart,
+  },
+  {
+    name: "a first start on a host's log follows an unfinished recovery",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/backends/host-log/first-start.ts",
+        find: "if (isBookmark(record))",
+        replace: "if (false)",
+      },
+    ],
+    tests: firstStart,
+  },
+  {
+    name: "a first start on a host's log takes a late record for a running leader",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/backends/host-log/first-start.ts",
+        find: " && record.seen.position >= (this.#recoveryAt ?? 0)",
+        replace: "",
+      },
+    ],
+    tests: firstStart,
+  },
+  {
+    name: "a first start on a host's log skips a recovery before init.position",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/backends/host-log/reader.ts",
+        find: "this.#events.onSkipped(record, position);",
+        replace: "",
+      },
+    ],
+    tests: firstStart,
+  },
   {
     name: "a host applies the commands of an earlier epoch",
     breaks: ["host-log"],

@@ -86,8 +86,14 @@ export class InvoiceService {
     return [...this.#endpoints.values()];
   }
 
+  /** Makes the first start on a log, in which one process has `--init` and precedes the others. */
+  async start(): Promise<void> {
+    await this.#startNode(1, "--init");
+    await Promise.all(NODES.slice(1).map((node) => this.#startNode(node)));
+  }
+
   /** @param flags apply only to this start */
-  async start(flags: readonly string[] = ["--init"]): Promise<void> {
+  async restart(flags: readonly string[]): Promise<void> {
     this.#isStopped = false;
     this.#processes.clear();
     await Promise.all(NODES.map((node) => this.#startNode(node, ...flags)));

@@ -56,8 +56,8 @@ export interface HostLog extends ReplicatedLog, AsyncDisposable {
  * The promise resolves once this node has applied every existing entry.
  *
  * @example
- * Serve the oracle from your log. Each process passes its own `node`, and `init` only on the first
- * start of a new log.
+ * Serve the oracle from your log. Each process passes its own `node`. On a new log, the first process
+ * passes `init` once.
  *
  * ```ts
  * import { channel, envelope, type LogBackend, logDriver, OracleMachine, openHostLog } from "tsoracle";
@@ -75,8 +75,8 @@ export interface HostLog extends ReplicatedLog, AsyncDisposable {
  * }
  * ```
  *
- * @throws OracleError TSO_INVALID_OPTION, TSO_STORAGE if entries are missing, TSO_WRONG_FORMAT or
- * TSO_DEADLINE, or an error of the backend or the machine
+ * @throws OracleError TSO_INVALID_OPTION, TSO_STORAGE if entries are missing or a recovery is
+ * unfinished, TSO_WRONG_FORMAT or TSO_DEADLINE, or an error of the backend or the machine
  * @category Start here
  */
 export function openHostLog(options: HostLogOptions): Promise<HostLog> {

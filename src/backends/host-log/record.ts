@@ -82,7 +82,7 @@ export const STOP_EPOCH = Number.MAX_SAFE_INTEGER;
 
 /**
  * The markers that no `RecordSender` writes:
- * - `bookmark`: has no effect on any log. A recovery uses it to find the end.
+ * - `bookmark`: has no effect on a running node. A recovery uses it to find the end.
  * - `seal`: begins the generation of its writer, and stops the nodes of earlier ones.
  * - `alarm`: stops the nodes of its generation, because the log has lost entries.
  *
@@ -96,6 +96,15 @@ export function encodeMarker(
 ): Uint8Array {
   const seen = { position, digest: 0, epoch: kind === "bookmark" ? 0 : STOP_EPOCH };
   return encodeRecord({ writer, serial: kind === "alarm" ? 1 : 0, seen, body: { type: "marker" } });
+}
+
+export function isBookmark({ serial, seen }: LogRecord): boolean {
+  return seen.epoch === 0 && serial === 0;
+}
+
+/** Whether a record shows that its writer was leading, or bidding to. */
+export function isLeading({ body }: LogRecord): boolean {
+  return body.type === "bid" || body.type === "commands";
 }
 
 export function isSeal({ serial, seen }: LogRecord): boolean {

@@ -7,6 +7,7 @@ import {
   decodeRecord,
   encodeMarker,
   isIntact,
+  isLeading,
   isRecord,
   type LogRecord,
 } from "../../backends/host-log/record.ts";
@@ -26,8 +27,8 @@ export async function findQuietEnd(context: Context): Promise<number> {
   await pause(context, context.options.electionTimeoutMs);
   const end = await append(context, bookmark);
   for await (const entry of readRange(context, from, end)) {
-    const type = readRecord(entry)?.body.type;
-    if (type !== "commands" && type !== "bid") continue;
+    const record = readRecord(entry);
+    if (record === undefined || !isLeading(record)) continue;
     throw new OracleError(
       "TSO_LOCKED",
       `a node is still running on this log, and has just appended position ${entry.position}. Check that this is the right log, and stop every node. Nothing was changed`,

@@ -4,7 +4,7 @@ import type { Timers } from "../../../src/lib/platform/timers.ts";
 import { extendTimers } from "../../../src/testing/failover/idle-timers.ts";
 import type { Hosts } from "./hosts.ts";
 
-type Operation = Exclude<keyof LogBackend, "isConsecutive">;
+type Operation = Exclude<keyof LogBackend, "isConsecutive" | "location">;
 
 export const REQUEST_FAULTS = [
   "lose request",

@@ -18,6 +18,7 @@ import { SHORT_WINDOWS } from "../../../src/testing/failover/node.ts";
 import { LossyLog } from "./lossy-log.ts";
 
 export type Host = Awaited<ReturnType<Hosts["start"]>>;
+type Parts = { readonly journal?: Journal; readonly timers?: Timers };
 
 /** Stores every command that it receives, so that a repeated one shows. */
 export class Journal implements StateMachine {
@@ -97,9 +98,10 @@ export class Hosts {
     );
   }
 
-  async start(
+  /** Opens the log without a server, so no command is proposed. */
+  async open(
     options: Partial<HostLogOptions> = {},
-    { journal = new Journal(), timers = this.timers }: { journal?: Journal; timers?: Timers } = {},
+    { journal = new Journal(), timers = this.timers }: Parts = {},
   ) {
     const oracle = new OracleMachine();
     const node = ++this.#starts;
@@ -113,6 +115,11 @@ export class Hosts {
       },
       { timers, random: () => this.prng.next(), writer: `start-${node}` },
     );
+    return { log, oracle, journal, timers };
+  }
+
+  async start(options: Partial<HostLogOptions> = {}, parts: Parts = {}) {
+    const { log, oracle, journal, timers } = await this.open(options, parts);
     const driver = logDriver({ log: channel(log, "oracle"), machine: oracle });
     const server = await OracleServer.inWorld(
       {

@@ -42,6 +42,7 @@ export async function createJetStreamLog(
   };
   return {
     isConsecutive: true,
+    location: `the snapshot bucket ${resolved.snapshots} of the stream ${stream}`,
     append: async (bytes) => (await authentication.run(() => client.publish(subject, bytes))).seq,
     read: (from, signal) => readStream(connection, stream, from, signal),
     saveSnapshot: (position, bytes) => authentication.run(() => bucket.save(position, bytes)),

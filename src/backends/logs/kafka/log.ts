@@ -1,4 +1,5 @@
 /** A Kafka topic with one partition as the log. An entry's position is its offset plus 1. */
+import { resolve } from "node:path";
 import { nodeDisk } from "../../../lib/disk/node-disk.ts";
 import { realTimers } from "../../../lib/platform/timers.ts";
 import type { LogBackend } from "../../host-log/options.ts";
@@ -33,7 +34,9 @@ export async function createKafkaLog(
   const brokers = new Brokers(await importClient(), options.client, realTimers);
   await checkTopic(brokers, topic, options.acceptSettings);
   const partition = new Partition(brokers, topic);
+  const name = typeof snapshots === "string" ? `directory ${resolve(snapshots)}` : "storage";
   return {
+    location: `the snapshot ${name} of the topic ${topic}`,
     append: (bytes) => append(partition, bytes),
     read: (from, signal) => readPartition(partition, from, signal),
     saveSnapshot: (position, bytes) => saveSnapshot(storage, position, bytes),

@@ -14,6 +14,7 @@ import {
   type JetStreamLogOptions,
 } from "../../../../src/backends/logs/jetstream/index.ts";
 import type { LogBackend } from "../../../../src/index.ts";
+import { OracleMachine, openHostLog } from "../../../../src/index.ts";
 import * as released from "../../../fixtures/released/0.5.0/log.ts";
 import { expectSharedLog } from "../../../support/host-log/upgrade.ts";
 import { reservePort, reservePorts } from "../../../support/processes/ports.ts";
@@ -70,6 +71,12 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
     expect((await pages.next()).value).toMatchObject([{ position: 1 }]);
     return pages;
   }
+
+  test("a start on another, empty stream names it, and writes nothing", async () => {
+    const opening = openHostLog({ backend: await create(), machine: new OracleMachine(), node: 1 });
+    await expect(opening).rejects.toThrow(`of the stream ${stream} has no data`);
+    expect((await readState(stream)).messages).toBe(0);
+  });
 
   describe("conformance", () => {
     for (const { name, run } of listBackendTests(() => create())) test(name, run);

@@ -423,8 +423,7 @@ class Run {
         backend: this.#connect(start),
         machine: createMachine(delaySnapshots(start, prng.pick([0, 10]))),
         node: id,
-        // An `init` that is left on must have no effect.
-        init: init ?? prng.pick<boolean | { position: number }>([false, true, { position: last }]),
+        init,
         hostChannel: "journal",
         maxEntryBytes: MAX_ENTRY_BYTES,
       },

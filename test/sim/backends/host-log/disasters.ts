@@ -131,8 +131,8 @@ class Run {
     this.#hosts = hosts;
   }
 
-  async start(init: boolean): Promise<void> {
-    const startNode = async (): Promise<Running> => {
+  async start(isFirst: boolean): Promise<void> {
+    const startNode = async (init = false): Promise<Running> => {
       const process = new FaultyProcess(this.#hosts);
       const host = await this.#hosts.start({ ...OPTIONS, init, backend: process }, process);
       host.done.catch((error: unknown) => {
@@ -143,7 +143,7 @@ class Run {
       });
       return { process, host };
     };
-    this.nodes = [await startNode(), await startNode(), await startNode()];
+    this.nodes = [await startNode(isFirst), await startNode(), await startNode()];
     await this.nodes[0].host.log.lead();
     await this.#hosts.pass(500);
     const epoch = this.nodes[0].host.log.status().epoch ?? 0n;

@@ -95,7 +95,9 @@ class Run {
   async perform(): Promise<void> {
     const { nodes, attempts, rebuilds } = this.#plan;
     const pods: Pod[] = [];
-    while (pods.length < nodes) pods.push(await startPod(this.#hosts, this.#plan));
+    while (pods.length < nodes) {
+      pods.push(await startPod(this.#hosts, this.#plan, pods.length === 0));
+    }
     const { machines } = pods[0]?.app ?? expect.fail();
     // The last change has no fault, so it shows how a node continues after the others.
     const count = attempts.length + 1;
@@ -193,9 +195,9 @@ class Run {
   }
 }
 
-async function startPod(hosts: Hosts, { electionTimeoutMs, deadlineMs }: Plan) {
+async function startPod(hosts: Hosts, { electionTimeoutMs, deadlineMs }: Plan, init = false) {
   const process = new FaultyProcess(hosts);
-  const options = { electionTimeoutMs, deadlineMs, init: true, backend: process };
+  const options = { electionTimeoutMs, deadlineMs, init, backend: process };
   const { log, app } = await hosts.startEmbedded({ ledger }, options, process);
   // A call of `close()` from within a callback would not wait for that callback.
   const closing = withResolvers<void>();

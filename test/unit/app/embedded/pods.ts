@@ -82,7 +82,7 @@ export class Pods implements Disposable {
       append: (bytes) => this.pass(this.appendMs).then(() => this.hosts.backend.append(bytes)),
     };
     const log = await HostLogNode.open(
-      { backend, machine: embedded.machine, node, init: true, ...options },
+      { backend, machine: embedded.machine, node, init: node === 1, ...options },
       world,
     );
     if (node === 1) await log.lead();

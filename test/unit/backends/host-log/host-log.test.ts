@@ -4,7 +4,6 @@ import type { HostLogOptions, LogBackend } from "../../../../src/backends/host-l
 import { decodeRecord, encodeRecord } from "../../../../src/backends/host-log/record.ts";
 import type { Entry } from "../../../../src/backends/host-log/replica.ts";
 import { channel } from "../../../../src/envelope/channel.ts";
-import { type LogFields, silentLogger } from "../../../../src/lib/base/logger.ts";
 import fixture from "../../../fixtures/formats/host-log.json" with { type: "json" };
 import { fromHex, toHex } from "../../../support/decoding.ts";
 import { FaultyProcess } from "../../../support/host-log/faulty-process.ts";
@@ -66,7 +65,7 @@ describe.each([true, false])("with consecutive positions: %s", (isConsecutive) =
     using hosts = new Hosts({ isConsecutive });
     await (await startLeader(hosts)).log.close();
     await hosts.backend.trim(await hosts.write("later"));
-    await expect(hosts.start()).rejects.toThrow("has no snapshot");
+    await expect(hosts.start()).rejects.toThrow("has no data");
     await expect(hosts.start({ init: true })).rejects.toThrow("may be missing");
   });
 
@@ -82,17 +81,6 @@ describe.each([true, false])("with consecutive positions: %s", (isConsecutive) =
     await leader.issue("after the snapshot");
     await follower.log.barrier();
     expect(follower.journal.texts).toEqual(["first", "in the snapshot", "after the snapshot"]);
-  });
-
-  test("init is reported once the log has a snapshot", async () => {
-    using hosts = new Hosts({ isConsecutive });
-    const events: unknown[] = [];
-    const logger = { ...silentLogger, warn: ({ event }: LogFields) => void events.push(event) };
-    await startLeader(hosts, { logger });
-    await hosts.start({ logger });
-    expect(events).toEqual([]);
-    await hosts.start({ logger, init: true });
-    expect(events).toEqual(["init-left-on"]);
   });
 
   test("a node whose snapshot is lost refuses to start, even with init", async () => {

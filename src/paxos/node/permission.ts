@@ -35,7 +35,10 @@ export function isFirstFounder({ storage, peers }: ResolvedNodeOptions): boolean
 
 /** A wrong path and a first start look the same to the node, so the message names both. */
 export function describeMissingPermission(options: ResolvedNodeOptions): string {
-  const { storage } = options;
+  const { storage, foundingObstacle } = options;
+  if (foundingObstacle !== undefined) {
+    return `this node waits to join a cluster, and will not found one: ${nameLocation(storage)} has no data, but ${foundingObstacle}`;
+  }
   const obstacle = findObstacle(options);
   if (obstacle !== undefined) {
     return `${nameLocation(storage)} has no data: check the path, the volume and the other nodes. This node cannot found a new cluster, because ${obstacle}`;

@@ -7,6 +7,7 @@ import { silentLogger } from "../../../src/lib/base/logger.ts";
 import { isErrno } from "../../../src/lib/disk/disk.ts";
 import { DAY_MS } from "../../../src/lib/platform/format.ts";
 import { bank } from "../../support/bank.ts";
+import { permitCluster } from "../../support/first-start.ts";
 import { reservePort } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 
@@ -44,6 +45,7 @@ test("no file of three idle nodes or their archives keeps an erased value", {
   const peers = await Promise.all(
     IDS.map(async (id) => ({ id, address: `127.0.0.1:${await reservePort()}` })),
   );
+  permitCluster(join(root, "data-1"));
   const nodes = await Promise.all(
     IDS.map((id) =>
       startNode({

@@ -11,8 +11,9 @@ import {
   startNode,
   table,
 } from "../../../src/app/index.ts";
-import { type LogFields, silentLogger } from "../../../src/lib/base/logger.ts";
+import { silentLogger } from "../../../src/lib/base/logger.ts";
 import { unpack } from "../../support/disk/unpack.ts";
+import { permitCluster } from "../../support/first-start.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { edited, machines } from "../../support/ledger-machines.ts";
 import { reservePort, reservePorts } from "../../support/processes/ports.ts";
@@ -63,20 +64,6 @@ async function listSequences(directory: string): Promise<string> {
   const { stdout, stderr } = await runInProcess(["seq", "list", "--data-dir", directory]);
   return stdout || stderr;
 }
-
-test("a single node reports init only if it already has data", async () => {
-  const directory = join(createRoot(), "data");
-  const listWarnings = async (init: boolean) => {
-    const events: unknown[] = [];
-    const logger = { ...silentLogger, warn: ({ event }: LogFields) => void events.push(event) };
-    await using node = await startNode({ machines, logger, directory, init });
-    await node.machines.ledger.issue({ order: "a" });
-    return events;
-  };
-  expect(await listWarnings(true)).not.toContain("init-left-on");
-  expect(await listWarnings(false)).not.toContain("init-left-on");
-  expect(await listWarnings(true)).toContain("init-left-on");
-});
 
 test("offline commands read effects without any code", async () => {
   const root = createRoot();
@@ -210,6 +197,7 @@ test("a cluster survives the loss of its majority", async () => {
     onTestFinished(() => node.close());
     return node;
   };
+  permitCluster(join(root, "1"));
   const nodes = await Promise.all([start(1), start(2), start(3)]);
   for (const order of ["a", "b", "c"]) await nodes[0].machines.ledger.issue({ order });
   const before = await nodes[0].oracle.getTs();

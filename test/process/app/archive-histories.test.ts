@@ -16,6 +16,7 @@ import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest"
 import { defineMachine, restoreBackup, startNode, table } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/lib/base/logger.ts";
 import { unpack } from "../../support/disk/unpack.ts";
+import { isEmpty } from "../../support/first-start.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { readFile } from "../../support/manual.ts";
 import { Processes } from "../../support/processes/server-process.ts";
@@ -45,7 +46,7 @@ const start = (data: string) =>
     directory: at(data),
     archive: { directory: at("archive") },
     machines: { shop },
-    init: true,
+    init: isEmpty(at(data)),
     logger: silentLogger,
   });
 

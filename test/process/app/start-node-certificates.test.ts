@@ -52,7 +52,7 @@ test("every port uses renewed files without a signal, so a restarted peer can re
     expect.objectContaining({ use: "client-ca", subject: '"CN=new CA"' }),
   );
   await second.close();
-  const restarted = await start(options);
+  const restarted = await start({ ...options, init: false });
   expect(await restarted.machines.ledger.issue({ id: 2 })).toBe(2n);
 
   expect(process.listenerCount("SIGHUP")).toBe(handlers);

@@ -237,12 +237,12 @@ export class Deployment {
   }
 
   /** Starts a single node that does not belong to production. */
-  async startOutsider(disk: FaultyDisk, volume: Volume): Promise<Node> {
+  async startOutsider(disk: FaultyDisk, volume: Volume, { init = false } = {}): Promise<Node> {
     const { machines, retired } = toOptions(this.release);
     const node = await AppNode.inWorld(
       {
         directory: DIRECTORY,
-        init: true,
+        init,
         machines,
         retired,
         archive: ARCHIVE_OPTION,

@@ -120,7 +120,7 @@ export async function shareDirectory(life: Deployment, pod: number): Promise<voi
   };
   if (life.prng.chance(0.4)) return mount(life.volumeOf(life.pick(PODS)));
   const foreign = new Volume();
-  const stranger = await life.startOutsider(new FaultyDisk(), foreign);
+  const stranger = await life.startOutsider(new FaultyDisk(), foreign, { init: true });
   await life.useOutsider(stranger);
   await life.cluster.until("the stranger has a base", () => stranger.status().archive?.ranges[0]);
   await mount(foreign);

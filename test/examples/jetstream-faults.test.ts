@@ -26,7 +26,9 @@ class Shop {
 
   constructor(servers: readonly string[]) {
     this.#servers = servers.join();
-    for (const node of [1, 2, 3]) this.#start(node);
+    this.#start(1, "init").once("message", () => {
+      for (const node of [2, 3]) this.#start(node);
+    });
     for (let count = 0; count < CALLERS; count++) this.#order();
     const resending = setInterval(() => this.send(...this.waiting), RESEND_MS);
     onTestFinished(() => {
@@ -56,8 +58,8 @@ class Shop {
     this.send(order);
   }
 
-  #start(node: number): void {
-    const args = [`${node}`, this.#servers, this.numbers.size === 0 ? "init" : ""];
+  #start(node: number, ...flags: readonly string[]): ChildProcess {
+    const args = [`${node}`, this.#servers, ...flags];
     const host = fork(new URL("jetstream-host.ts", import.meta.url), args, {
       execArgv: ["--import", "tsx"],
     });
@@ -73,6 +75,7 @@ class Shop {
       if (event === "audited") this.books.set(node, books);
       if (event === "issued") this.#onIssued(host, order, number);
     });
+    return host;
   }
 
   #onIssued(host: ChildProcess, order: string, number: number): void {

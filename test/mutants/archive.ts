@@ -139,12 +139,12 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/node/open.ts",
-        find: "foundingObstacle === undefined ? peers : undefined",
-        replace: "peers",
+        file: "src/assembly/node.ts",
+        find: "return { configuredPeers, join: { ...join, address }, foundingObstacle }",
+        replace: "return { peers: configuredPeers, join, foundingObstacle }",
       },
     ],
-    tests: model,
+    tests: ["test/process/app/start-node.test.ts"],
   },
   {
     name: "a restore uses the stalest archive",

@@ -167,7 +167,7 @@ async function serveCluster(): Promise<readonly Server[]> {
 function serve(args: readonly string[], address: string, metricsPort: number): ChildProcess {
   const command = fileURLToPath(new URL("../../bin/tsoracle.js", import.meta.url));
   const ports = ["--listen", address, "--metrics-listen", `127.0.0.1:${metricsPort}`];
-  return start([command, "serve", ...args, ...ports, "--log", "error"]);
+  return start([command, "serve", ...args, "--init", ...ports, "--log", "error"]);
 }
 
 function track(

@@ -1,3 +1,4 @@
+import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { freePorts } from "../../examples/free-ports.ts";
@@ -8,6 +9,8 @@ import { type BenchCluster, clusterCpuUs, startCluster } from "./clusters.ts";
 import type { Served } from "./served.ts";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
+/** The URLs of the databases that have a state. Several rows of a suite can share one. */
+const initialised = new Set<string>();
 
 export interface OracleNodesOptions {
   /** A directory that does not exist yet. */
@@ -31,6 +34,7 @@ export async function startOracleCluster(options: OracleNodesOptions): Promise<B
   const ports = await reservePorts(6);
   const peers = ids.map((id) => `${id}=127.0.0.1:${ports[id - 1]}`);
   const clients = ids.map((id) => `${id}=127.0.0.1:${ports[id + 2]}`);
+  initialise(options, "--cluster", "--data-dir", join(options.directory, "1"));
   return startNodes("tsoracle serve paxos", options, ports.slice(3), (index) => [
     ...["paxos", "--node-id", String(index + 1)],
     ...["--peers", peers.join(","), "--tso-peers", clients.join(",")],
@@ -51,10 +55,12 @@ export async function startReusingCluster(options: OracleNodesOptions): Promise<
 
 /** A process of `tsoracle serve file`. */
 export async function startSingleOracle(options: OracleNodesOptions): Promise<BenchCluster> {
+  const directory = join(options.directory, "state");
+  initialise(options, "--state-dir", directory);
   return startNodes("tsoracle serve file", options, await freePorts(1), () => [
     "file",
     "--state-dir",
-    join(options.directory, "state"),
+    directory,
   ]);
 }
 
@@ -63,6 +69,8 @@ export async function startOraclesOnPostgres(
   options: OracleNodesOptions,
   url: string,
 ): Promise<BenchCluster> {
+  if (!initialised.has(url)) initialise(options, "--postgres-url", url);
+  initialised.add(url);
   return startNodes("tsoracle serve postgres", options, await freePorts(2), () => [
     "postgres",
     "--postgres-url",
@@ -77,6 +85,15 @@ export function servedBy(cluster: BenchCluster): Served {
     counters: async () => ({ cpuUs: clusterCpuUs(cluster), flushes: Number.NaN }),
     close: () => cluster.close(),
   };
+}
+
+/** Runs `tsoracle init`, unless the checkout is one of 0.11.0, whose servers initialise themselves. */
+function initialise({ checkout = ROOT }: OracleNodesOptions, ...args: readonly string[]): void {
+  const init = (...words: readonly string[]): string =>
+    execFileSync(process.execPath, [join(checkout, "bin/tsoracle.js"), "init", ...words], {
+      encoding: "utf8",
+    });
+  if (init("--help").includes("--cluster")) init(...args);
 }
 
 async function startNodes(

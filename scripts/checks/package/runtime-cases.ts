@@ -30,7 +30,7 @@ const foreign = pair(issue("foreign", { by: stranger }));
 
 const CASES: Readonly<Record<string, () => Promise<void>>> = {
   async client() {
-    const { address } = await serve([NODE], "file", "--state-dir", folder());
+    const { address } = await serve([NODE], "file", "--state-dir", initialise());
     await use(address);
   },
 
@@ -61,7 +61,7 @@ const CASES: Readonly<Record<string, () => Promise<void>>> = {
     const endpoints = addresses.splice(3);
     const peers = addresses.map((address, index) => `${index + 1}=${address}`).join();
     const starts = endpoints.map((listen, index) => {
-      const options = { id: index + 1, peers, directory: folder() };
+      const options = { id: index + 1, peers, directory: initialise("--cluster") };
       return () => expose(options, listen);
     });
     const nodes = await Promise.all(starts.map((start) => start()));
@@ -82,7 +82,7 @@ const CASES: Readonly<Record<string, () => Promise<void>>> = {
   },
 
   async "command line"() {
-    const { address } = await serve([NODE], "file", "--state-dir", folder());
+    const { address } = await serve([NODE], "file", "--state-dir", initialise());
     for (const words of ["ts", "seq next a", "lease acquire a", "status"]) {
       const { status, stderr } = command(...words.split(" "), "--endpoints", address);
       assert.equal(status, 0, `${words}: ${stderr}`);
@@ -90,14 +90,14 @@ const CASES: Readonly<Record<string, () => Promise<void>>> = {
   },
 
   async verify() {
-    const { address } = await serve([NODE], "file", "--state-dir", folder());
+    const { address } = await serve([NODE], "file", "--state-dir", initialise());
     const { status, stderr } = command("verify", "--duration", "2s", "--endpoints", address);
     const isRefused = status === 2 && stderr.includes("run it on Node");
     assert.ok(/\/node$/.test(RUNTIME) ? status === 0 : isRefused, stderr);
   },
 
   async "serve file"() {
-    const args = ["file", "--state-dir", folder()];
+    const args = ["file", "--state-dir", initialise()];
     const first = await serve([RUNTIME, ...BEFORE], ...args);
     const next = await use(first.address);
     assert.match(
@@ -157,7 +157,7 @@ const CASES: Readonly<Record<string, () => Promise<void>>> = {
     const options = [1, 2, 3].map((id) => ({
       id,
       peers,
-      directory: folder(),
+      directory: initialise("--cluster"),
       machines: { ledger },
       peerTls: { ...own, ca: root.cert },
     }));
@@ -202,7 +202,15 @@ async function failOver(runtime: readonly string[], flags: readonly string[] = [
   const addresses = (await freePorts(6)).map((port) => `127.0.0.1:${port}`);
   const peers = [1, 2, 3].map((id) => `${id}=${addresses[id + 2]}`).join();
   const starts = [1, 2, 3].map((id) => {
-    const args = ["--node-id", `${id}`, "--peers", peers, "--data-dir", folder(), ...flags];
+    const args = [
+      "--node-id",
+      `${id}`,
+      "--peers",
+      peers,
+      "--data-dir",
+      initialise("--cluster"),
+      ...flags,
+    ];
     args.push("--tso-peers", [1, 2, 3].map((id) => `${id}=${addresses[id - 1]}`).join());
     return () => serve(runtime, "paxos", ...args, "--listen", addresses[id - 1] ?? "");
   });
@@ -256,7 +264,7 @@ async function serveWithTls(runtime: readonly string[], clientCa: Buffer): Promi
     writeFileSync(`${files}/${flag}`, pem);
     return [`--tls-${flag}`, `${files}/${flag}`];
   });
-  return (await serve(runtime, "file", "--state-dir", folder(), ...flags)).address;
+  return (await serve(runtime, "file", "--state-dir", initialise(), ...flags)).address;
 }
 
 async function embed(tls: TlsOptions) {
@@ -295,4 +303,12 @@ async function stop(child: ChildProcess, signal: NodeJS.Signals): Promise<unknow
 
 function folder(): string {
   return mkdtempSync("data-");
+}
+
+/** Returns a new folder, on which the runtime under test has run `tsoracle init`. */
+function initialise(...flags: readonly string[]): string {
+  const directory = folder();
+  const { status, stderr } = command("init", "--state-dir", directory, ...flags);
+  assert.equal(status, 0, stderr);
+  return directory;
 }

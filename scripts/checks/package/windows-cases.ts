@@ -45,6 +45,7 @@ const CASES: Readonly<Record<string, () => Promise<void>>> = {
   },
 
   async "serve file, a second server, a kill and Ctrl-C"() {
+    await start(COMMAND, "init", "--state-dir", "served").exits(0);
     const first = await serve("served");
     assert.equal(await takeNumber(first.address), "0");
     const second = start(COMMAND, ...serveArguments("SERVED"));
@@ -58,6 +59,7 @@ const CASES: Readonly<Record<string, () => Promise<void>>> = {
   },
 
   async "backup and import"() {
+    await start(COMMAND, "init", "--state-dir", "backed-up").exits(0);
     const { address } = await serve("backed-up");
     assert.equal(await takeNumber(address), "0");
     const backup = [COMMAND, "backup", "state.backup", "--endpoints", address];

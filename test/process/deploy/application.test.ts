@@ -171,6 +171,6 @@ test.each<[string, string, Record<string, string>, string]>([
 
 test("without its cluster's variables, it does not start alone on an empty directory", async () => {
   const ended = await start(PLAIN, []).ended;
-  expect(ended).toMatchObject({ code: 2, stderr: expect.stringContaining("neither --peers nor") });
+  expect(ended).toMatchObject({ code: 2, stderr: expect.stringContaining("has no data") });
   expect(existsSync(join(cwd, "data"))).toBe(false);
 });

@@ -3,7 +3,7 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
-import { render, renderUpgrade } from "../../support/processes/helm.ts";
+import { readInitCommand, render, renderUpgrade } from "../../support/processes/helm.ts";
 import { isMissing } from "../../support/tools.ts";
 
 const repository = new URL("../../../", import.meta.url);
@@ -25,6 +25,11 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
     expect(text).toContain("podManagementPolicy: Parallel");
     expect(text).toContain("enableServiceLinks: false");
     expect(text).toContain("secretName: oracle-tls");
+  });
+
+  test("initialises the directory that extraEnv selects", () => {
+    const variable = ["--set", "extraEnv[0].name=TSORACLE_DATA_DIR,extraEnv[0].value=/data/a"];
+    expect(readInitCommand(...tls, ...variable).at(-1)).toBe("/data/a");
   });
 
   test.each([

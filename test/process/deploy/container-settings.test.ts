@@ -82,7 +82,8 @@ describe("every option that the entrypoint passes", () => {
         ...own,
         ...(name === "a node that joins" ? {} : tls),
       };
-      const passed = Object.entries(flagsOf(base)).map(([flag, value]) => {
+      const { "--empty-container": _, ...settable } = flagsOf(base);
+      const passed = Object.entries(settable).map(([flag, value]) => {
         const isSwitch = value === "" || value.startsWith("--");
         // The spaces and the asterisk must arrive unchanged.
         return { flag, isSwitch, value: isSwitch ? "false" : at(`${flag} * other`) };
@@ -150,29 +151,10 @@ test("a variable of another driver is reported", () => {
   expect(run({ ...POD, TSORACLE_ELECTION_TIMEOUT: "300ms" }).stderr).toBe("");
 });
 
-describe("REQUIRE_DATA", () => {
-  const ON = { REQUIRE_DATA: "true" };
-
-  test.each([
-    ["a single server", {}, true],
-    ["a server on PostgreSQL", { DRIVER: "postgres" }, true],
-    ["a cluster node", POD, false],
-    ["a single node of an application", { TSORACLE_APP: "app.mjs" }, false],
-  ])("applies to %s, and yields only to settings that it reads", (_, own, readsVariable) => {
-    const isPassed = (more: Variables) => "--require-data" in flagsOf({ ...own, ...more });
-    expect(isPassed({ TSORACLE_REQUIRE_DATA: "true" })).toBe(false);
-    expect(isPassed({ REQUIRE_DATA: "false" })).toBe(false);
-    expect(isPassed(ON)).toBe(true);
-    expect(isPassed({ ...ON, TSORACLE_REQUIRE_DATA: "true" })).toBe(!readsVariable);
-    const config = create("tsoracle.json", '{ "require-data": false }');
-    expect(isPassed({ ...ON, TSORACLE_CONFIG: config })).toBe(false);
-  });
-
-  test("is refused if it would not be enforced", () => {
-    expectRefusal({ REQUIRE_DATA: "yes" }, ["REQUIRE_DATA", "true or false"]);
-    expectRefusal(ON, ["REQUIRE_DATA", "--require-data"], ["serve", "paxos"]);
-    expect(run(ON, ["init"])).toMatchObject({ status: 0, args: ["init"] });
-  });
+test("REQUIRE_DATA passes --require-data, which overrides --init", () => {
+  expect(flagsOf({}, ["--init"])).not.toHaveProperty("--require-data");
+  expect(flagsOf({ REQUIRE_DATA: "true" }, ["--init"])).toHaveProperty("--require-data");
+  expectRefusal({ REQUIRE_DATA: "yes" }, ["REQUIRE_DATA", "true or false"]);
 });
 
 describe("a directory other than DATA_DIR", () => {
@@ -190,6 +172,19 @@ describe("a directory other than DATA_DIR", () => {
     expect(Object.values(flagsOf(variables))).toContain(at("volume"));
     create(`data/${file}`);
     expectRefusal(variables, [name, at("volume"), at("data"), "contains no data"]);
+  });
+
+  test("is accepted, like PostgreSQL, if a node has only waited in DATA_DIR", () => {
+    for (const name of ["ENGINE", "WAITING", "NEW-CLUSTER", `log/${SEGMENT}`])
+      create(`data/${name}`);
+    expect(flagsOf({ ...POD, TSORACLE_DATA_DIR: at("volume") })["--data-dir"]).toBe(at("volume"));
+    expect(run({ DRIVER: "postgres" }).status).toBe(0);
+    expect(flagsOf(POD)).not.toHaveProperty("--move-from");
+  });
+
+  test("is refused for `init` if DATA_DIR has data", () => {
+    create(`data/${SEGMENT}`);
+    expectRefusal({ TSORACLE_STATE_DIR: at("volume") }, [at("volume"), at("data")], ["init"]);
   });
 
   test("is refused if the configuration file selects it", () => {

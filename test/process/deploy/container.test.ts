@@ -1,5 +1,5 @@
 /** The container's entrypoint as a program, with the variables that a pod gets. */
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -38,9 +38,10 @@ function environment(variables: Readonly<Record<string, string>>): NodeJS.Proces
   return { PATH: path, DATA_DIR: join(directory, "data"), ...variables };
 }
 
-/** Starts the real command, and returns it with the address on which it serves. */
+/** Initialises and starts the real command, and returns it with the address on which it serves. */
 async function serve(variables: Readonly<Record<string, string>>, args: readonly string[]) {
   symlinkSync(COMMAND, join(directory, "tsoracle"));
+  execFileSync(ENTRYPOINT, ["init"], { env: environment(variables) });
   const child = spawn(ENTRYPOINT, args, {
     env: environment(variables),
     stdio: ["ignore", "pipe", "inherit"],
@@ -162,6 +163,21 @@ describe("the entrypoint", () => {
     expect(commandLine(alone).args).toEqual(args);
   });
 
+  test("never initialises a cluster of one, nor takes a single server's data for an application's", () => {
+    const alone = { ...POD, DRIVER: "paxos", REPLICAS: "1", POD_NAME: "oracle-0" };
+    expect(commandLine(alone).args).not.toContain("--init");
+    mkdirSync(join(directory, "data"));
+    writeFileSync(join(directory, "data/wal-0000000000000001.seg"), "");
+    expect(commandLine({ ...alone, TSORACLE_APP: "app.mjs" }).args).not.toContain("--move-from");
+  });
+
+  test("runs `init` unchanged if a separate command's location is given", () => {
+    const args = ["init", "--state-dir", "/other"];
+    expect(commandLine({ ...POD, DRIVER: "paxos" }, args).args).toEqual(args);
+    expect(commandLine({ TSORACLE_ETCD_ENDPOINTS: "etcd:2379" }, ["init"]).args).toEqual(["init"]);
+    expect(commandLine({ DRIVER: "postgres" }, ["init"])).toMatchObject({ status: 2 });
+  });
+
   test("trusts a separate CA for clients on the client port only", () => {
     writeFileSync(join(directory, "tls.crt"), "");
     const nodeCa = join(directory, "ca.crt");
@@ -210,6 +226,7 @@ describe("the entrypoint", () => {
     expect(added.slice(0, 2)).toEqual(["serve", "file"]);
     expect(optionIn("--window-ahead", added)).toBe("5s");
     expect(commandLine({ DRIVER: "paxos" }, ["ts", "-n", "3"]).args).toEqual(["ts", "-n", "3"]);
+    expect(commandLine({}, ["tsoracle", "ts"]).args).toEqual(["ts"]);
   });
 
   test.each([
@@ -261,7 +278,7 @@ describe("the entrypoint", () => {
     ["a cluster without names", { DRIVER: "paxos", REPLICAS: "3" }, "STATEFULSET_NAME is missing"],
     ["a host without a number", { ...POD, DRIVER: "paxos", POD_NAME: "web" }, 'name is "web"'],
     [
-      "a second pod of one that would begin a new cluster on an empty volume",
+      "a second pod of a cluster of one",
       { ...POD, DRIVER: "paxos", REPLICAS: "1" },
       "REPLICAS is 1, so oracle-1 has no cluster to join",
     ],
@@ -280,6 +297,7 @@ describe("the entrypoint", () => {
     writeFileSync(join(directory, "data/ENGINE"), "");
     const { status, stderr } = commandLine({ DRIVER: "postgres" });
     expect([status, stderr]).toEqual([2, expect.stringContaining("belongs to another driver")]);
+    expect(commandLine({ DRIVER: "postgres", PGHOST: "db" }, ["init"]).status).toBe(2);
   });
 
   test("refuses the volume of another program", () => {

@@ -25,6 +25,7 @@ beforeEach(async () => {
   pods.runExample();
   commands = findCommands(PAGE).filter((line) => /^kubectl (?!cp)/.test(line));
   startPods();
+  await pods.initialise(3);
   await waitUntilReady(ALL);
 });
 afterEach(() => Promise.all([pods.end(), processes.end()]));

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { tmpdir } from "node:os";
+import { devNull, tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll } from "vitest";
@@ -21,12 +21,12 @@ afterAll(() => {
   packed = undefined;
 });
 
-function prepareCommand(): readonly string[] {
+function prepareCommand(verb = "template"): readonly string[] {
   if (packed === undefined) {
     const folder = mkdtempSync(join(tmpdir(), "tsoracle-chart-"));
     packed = { folder, chart: packChart(folder) };
   }
-  return ["template", "oracle", packed.chart, "--namespace", "prod"];
+  return [verb, "oracle", packed.chart, "--namespace", "prod"];
 }
 
 interface Rendered {
@@ -38,6 +38,16 @@ export function render(...args: readonly string[]): Rendered {
   const options = { cwd: root, env, encoding: "utf8" } as const;
   const { stdout, stderr } = spawnSync("helm", [...prepareCommand(), ...args], options);
   return { text: stdout, error: stderr };
+}
+
+/** Returns the arguments of the `tsoracle init` that the notes of an installation print. */
+export function readInitCommand(...args: readonly string[]): readonly string[] {
+  const all = [...prepareCommand("install"), "--dry-run=client", ...args];
+  const options = { cwd: root, env: { ...env, KUBECONFIG: devNull }, encoding: "utf8" } as const;
+  const { stdout, stderr } = spawnSync("helm", all, options);
+  const [, command] = /^ +kubectl exec -n prod oracle-0 -- tsoracle (init.*)$/m.exec(stdout) ?? [];
+  if (command === undefined) throw new Error(`the notes have no init: ${stderr}`);
+  return command.split(" ");
 }
 
 /** The kinds that the chart creates or reads, by API version. */

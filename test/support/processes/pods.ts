@@ -7,7 +7,7 @@ import { chmodSync, copyFileSync, readFileSync, rmSync, writeFileSync } from "no
 import { delimiter, dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { locatePem } from "../tls-fixtures.ts";
-import { render } from "./helm.ts";
+import { readInitCommand, render } from "./helm.ts";
 import { reservePorts } from "./ports.ts";
 import { type Ended, Processes, type Running } from "./server-process.ts";
 
@@ -64,6 +64,8 @@ export class Pods {
   readonly #ports: readonly number[];
   /** Further values of the chart, each with a leading comma. */
   #values = "";
+  /** The variables that Kubernetes reads from Secrets. */
+  #secrets: Readonly<Record<string, string>> = {};
   /** The parent of the pods' archive volumes, if they run the invoicing example. */
   #archives: string | undefined;
 
@@ -93,6 +95,12 @@ export class Pods {
   /** Sets `server.requireData` for the pods that start from now on. */
   requireData(): void {
     this.#values += ",server.requireData=true";
+  }
+
+  /** Supplies the Secret that the driver `postgres` needs. */
+  usePostgres(url: string): void {
+    this.#values += ",postgres.secretName=database";
+    this.#secrets = { TSORACLE_POSTGRES_URL: url };
   }
 
   /** Runs the invoicing example, with its values for the chart. */
@@ -139,7 +147,19 @@ export class Pods {
 
   /** `kubectl exec` in any pod. */
   exec(replicas: number, ...args: readonly string[]): Promise<Ended> {
-    return this.#processes.run(args, { env: this.#forCommand(this.#variables(replicas), 0) });
+    const driver = "TSORACLE_POSTGRES_URL" in this.#secrets ? "postgres" : "paxos";
+    const env = this.#forCommand(this.#variables(replicas, driver), 0);
+    return this.#processes.run(args, { env });
+  }
+
+  /** Runs the command of the chart's notes in the first pod, which must have been started. */
+  async initialise(replicas: number, driver = "paxos"): Promise<void> {
+    const args = readInitCommand(...this.#helmArguments(replicas, driver)).map((word) =>
+      word === "/data" ? this.pathOfClaim("data-oracle-0") : word,
+    );
+    const env = this.#forCommand(this.#variables(replicas, driver), 0);
+    const { code, stderr } = await this.#processes.run(args, { env });
+    if (code !== 0) throw new Error(`${args.join(" ")} ended with ${code}: ${stderr}`);
   }
 
   /** Returns the directory of a claim, such as `data-tsoracle-0` or `archive-tsoracle-0`. */
@@ -157,20 +177,32 @@ export class Pods {
   }
 
   /** What the readiness probe gets. */
-  async readiness(pod: number): Promise<string> {
-    const response = await fetch(`http://127.0.0.1:${this.#port("metrics", pod)}/readyz`);
-    return `${response.status} ${await response.text()}`;
+  readiness(pod: number): Promise<string> {
+    return this.#probe(pod, "readyz");
+  }
+
+  /** What the startup and liveness probes get. */
+  liveness(pod: number): Promise<string> {
+    return this.#probe(pod, "livez");
   }
 
   end(): Promise<void> {
     return this.#processes.end();
   }
 
+  async #probe(pod: number, path: string): Promise<string> {
+    const response = await fetch(`http://127.0.0.1:${this.#port("metrics", pod)}/${path}`);
+    return `${response.status} ${await response.text()}`;
+  }
+
   #forCommand(variables: Readonly<Record<string, string>>, pod: number): Record<string, string> {
     const given = Object.entries(variables)
       .filter(([name]) => name.startsWith("TSORACLE_"))
-      .map(([name, value]) => [name, this.#onLoopback(value, pod)]);
-    return Object.fromEntries(given);
+      .map(([name, value]) => [
+        name,
+        this.#onLoopback(value.replace("$(POD_NAME)", `oracle-${pod}`), pod),
+      ]);
+    return { ...Object.fromEntries(given), ...this.#secrets };
   }
 
   /**
@@ -186,12 +218,17 @@ export class Pods {
     };
   }
 
-  #variables(replicas: number, driver = "paxos"): Readonly<Record<string, string>> {
+  #helmArguments(replicas: number, driver: string): readonly string[] {
     const values = `driver=${driver},replicas=${replicas},tls.enabled=true,tls.secretName=oracle-tls${this.#values}`;
-    const known = this.#rendered.get(values);
-    if (known !== undefined) return known;
     const file = this.#archives === undefined ? [] : ["--values", "examples/invoicing/values.yaml"];
-    const { text, error } = render(...file, "--set", values);
+    return [...file, "--set", values];
+  }
+
+  #variables(replicas: number, driver = "paxos"): Readonly<Record<string, string>> {
+    const args = this.#helmArguments(replicas, driver);
+    const known = this.#rendered.get(args.join(" "));
+    if (known !== undefined) return known;
+    const { text, error } = render(...args);
     if (text === "") throw new Error(error);
     const variables = variablesIn(
       text
@@ -199,7 +236,7 @@ export class Pods {
         .replaceAll("/etc/tsoracle/client-ca/ca.crt", join(this.#tls, "client-ca.crt"))
         .replaceAll(/\/etc\/tsoracle\/(tls|access)/g, this.#tls),
     );
-    this.#rendered.set(values, variables);
+    this.#rendered.set(args.join(" "), variables);
     return variables;
   }
 

@@ -137,6 +137,7 @@ test("a node restarts from an S3 bucket after its entries are deleted", LIMIT, a
     await host.close();
   }
   assert.equal(readdirSync(join(scratch, "s3/snapshots/billing")).length, 1);
+  await assert.rejects(start(await openIn("snapshots", "bill"), {}), /topic bucket has no data/);
   await assert.rejects(start(await openIn("snapshots", "bill"), { init: true }), {
     code: "TSO_STORAGE",
   });

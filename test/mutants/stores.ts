@@ -4,6 +4,9 @@ import type { Mutant } from "./mutant.ts";
 const HEAD = ["test/unit/backends/stores/head.property.test.ts"] as const;
 const OUTCOMES = ["test/unit/backends/stores/outcomes.property.test.ts"] as const;
 const ETCD_ELECTION = ["test/unit/backends/stores/etcd-election.test.ts"] as const;
+const ETCD_IMPORT = ["test/unit/backends/stores/etcd-import.test.ts"] as const;
+const PERMISSION = ["test/unit/backends/stores/permission.test.ts"] as const;
+const FIRST_START = ["test/process/backends/stores/first-start.test.ts"] as const;
 const POSTGRES = ["test/process/backends/stores/postgres/store.test.ts"] as const;
 
 export const STORE_MUTANTS: readonly Mutant[] = [
@@ -186,6 +189,114 @@ export const STORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: ["test/process/backends/stores/postgres/trust.test.ts"],
+  },
+  {
+    name: "stores: a server creates the state without permission",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/backends/stores/shared/permission.ts",
+        find: 'create ? "unchecked" : "absent"',
+        replace: 'create ? "unchecked" : "granted"',
+      },
+    ],
+    tests: ETCD_ELECTION,
+  },
+  {
+    name: "stores: a used state accepts `create`",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/backends/stores/shared/permission.ts",
+        find: 'if (isUsed) throw createUsedError(this.#place.location, "create");',
+        replace: "",
+      },
+    ],
+    tests: PERMISSION,
+  },
+  {
+    name: "stores: the permission outlasts a used state",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/backends/stores/shared/permission.ts",
+        find: 'if (isUsed) this.#phase = "absent";',
+        replace: "",
+      },
+    ],
+    tests: PERMISSION,
+  },
+  {
+    name: "stores: `create` starts a new oracle on sequences without a head",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/backends/stores/shared/permission.ts",
+        find: "isUsed: await hasItems()",
+        replace: "isUsed: false",
+      },
+    ],
+    tests: PERMISSION,
+  },
+  {
+    name: "stores: etcd: `create` is accepted after an interrupted import",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/backends/stores/etcd/election.ts",
+        find: "isBlocked || isUsed(",
+        replace: "isUsed(",
+      },
+    ],
+    tests: ETCD_IMPORT,
+  },
+  {
+    name: "stores: etcd: init overwrites a concurrent one",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/backends/stores/etcd/creating.ts",
+        find: "[missing(keys.head), lastWrittenAt(keys.fence, fence?.revision ?? 0n)]",
+        replace: "[]",
+      },
+    ],
+    tests: ETCD_IMPORT,
+  },
+  {
+    name: "stores: etcd: a failed import releases the servers",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/backends/stores/etcd/importing.ts",
+        find: "error instanceof OracleError && !isWriting && held.wasUsable",
+        replace: "!isWriting",
+      },
+    ],
+    tests: ETCD_IMPORT,
+  },
+  {
+    name: "stores: postgres: an import does not block the servers first",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/backends/stores/postgres/statements.ts",
+        find: "set blocked = $3, beat = beat + 1",
+        replace: "set blocked = nullif($3, $3), beat = beat + 1",
+      },
+    ],
+    tests: FIRST_START,
+  },
+  {
+    name: "stores: postgres: init overwrites a state",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/backends/stores/postgres/administration.ts",
+        find: "row === undefined || row.head !== undefined || row.blocked",
+        replace: "row === undefined || row.blocked",
+      },
+    ],
+    tests: FIRST_START,
   },
   {
     name: "stores: a commit confirms checks that began after it",

@@ -1,21 +1,19 @@
 /** Creates the state of a new oracle in etcd or PostgreSQL, for `tsoracle init`. */
 import { OracleError } from "../../lib/base/errors.ts";
-import { OracleTables } from "../../oracle/rules/state.ts";
-import { mergeIntoStore, type StoreLocation, withStore } from "./store.ts";
+import { formatName } from "../../lib/base/first-start.ts";
+import type { OracleChange } from "../../oracle/rules/state.ts";
+import { type StoreLocation, withStore } from "./store.ts";
 
-/** @throws OracleError TSO_WRONG_FORMAT if the location already has a state */
+/** @throws OracleError TSO_WRONG_FORMAT if the location has a state, or any part of one */
 export async function initStore(location: StoreLocation, highWater: number): Promise<void> {
-  await withStore(location, async (store) => {
-    const { exists, faults, holder } = await store.read();
-    // The merge completes an interrupted `init`, and refuses to follow any other import.
-    if ((exists || faults.length > 0) && holder.type !== "import") {
-      throw new OracleError(
-        "TSO_WRONG_FORMAT",
-        `${location.name} already has data, and needs no \`tsoracle init\`. Nothing was changed`,
-      );
-    }
-    const tables = new OracleTables();
-    tables.change({ type: "high-water", highWater });
-    await mergeIntoStore(store, tables, { digest: "init" });
-  });
+  const changes: OracleChange[] = highWater > 0 ? [{ type: "high-water", highWater }] : [];
+  const created = await withStore(location, (store) => store.create(changes));
+  if (created === "created") return;
+  const name = formatName(location.name);
+  throw new OracleError(
+    "TSO_WRONG_FORMAT",
+    created === "importing"
+      ? `an import into ${name} is in progress or was interrupted: let it finish, or run it again. Nothing was changed`
+      : `${name} already has data, and \`tsoracle init\` is only for a new oracle. If its servers do not serve, run \`tsoracle doctor\` with the same options. Nothing was changed`,
+  );
 }

@@ -65,6 +65,9 @@ const TRIGGERS: Readonly<Record<FailpointName, Triggers>> = {
   "takeover/kept": {},
   "takeover/sealed": {},
   "takeover/written": {},
+  // No server runs during an import: test/process/backends/stores/first-start.test.ts.
+  "store-import/blocked": {},
+  "store-import/written": {},
   "log/before-write": everywhere("load"),
   "log/after-write": everywhere("load"),
   "log/before-prepare": { next: "election" },

@@ -3,9 +3,15 @@
 import { silentLogger } from "../../../lib/base/logger.ts";
 import type { OracleChange, OracleTables } from "../../../oracle/rules/state.ts";
 import type { StoreStatus } from "../../../oracle/store-status.ts";
-import type { MergeOptions, StoreAdministration, StoreContents } from "../shared/administration.ts";
+import type {
+  Created,
+  MergeOptions,
+  StoreAdministration,
+  StoreContents,
+} from "../shared/administration.ts";
 import { Audit } from "./audit.ts";
 import { readPages } from "./contents.ts";
+import { createState } from "./creating.ts";
 import { EtcdError } from "./failures.ts";
 import { importInto } from "./importing.ts";
 import { holderOf, Keys } from "./keys.ts";
@@ -95,6 +101,12 @@ export class OracleInEtcd implements EtcdAdministration {
   async status(): Promise<StoreStatus | undefined> {
     await this.#monitor.poll();
     return this.#monitor.status;
+  }
+
+  async create(changes: readonly OracleChange[]): Promise<Created> {
+    await this.#monitor.poll();
+    await this.#monitor.checkReleases();
+    return createState(this.#members, this.#keys, changes);
   }
 
   async merge(imported: OracleTables, options: MergeOptions): Promise<readonly OracleChange[]> {

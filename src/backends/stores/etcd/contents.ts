@@ -13,6 +13,7 @@ import { METHODS } from "./wire.ts";
 const PAGE_KEYS = 2_000n;
 /** Concurrent pages share the link, so a slow link delays all of them. */
 const PAGE_MS = { timeoutMs: 60_000, attemptMs: 5_000, retryMs: 15_000 };
+const FIND_MS = { timeoutMs: 5_000, retryMs: 2_000 };
 /** The number of ranges that are read concurrently. */
 const RANGES_MAX = 8;
 
@@ -75,6 +76,17 @@ export async function readState(
     readItems(members, keys, { prefix, revision, onProgress }),
   );
   return [head.changes, ...(await Promise.all(items))].flat();
+}
+
+/** Whether any sequence, lease, claim or session is stored. */
+export async function hasItems(members: EtcdMembers, keys: Keys): Promise<boolean> {
+  const answers = await Promise.all(
+    [keys.sequences, keys.leases, keys.claims, keys.sessions].map((prefix) => {
+      const request = rangeRequest(prefix, { rangeEnd: endOf(prefix), limit: 1n, keysOnly: true });
+      return members.callWithRetry(METHODS.range, request, FIND_MS);
+    }),
+  );
+  return answers.some(({ kvs }) => kvs.length > 0);
 }
 
 /** Reads the items under one prefix and returns them in creation order. */

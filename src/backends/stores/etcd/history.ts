@@ -4,6 +4,7 @@
  * pass those that were lost. The head alone is therefore not enough evidence.
  */
 import type { Codec } from "../../../lib/base/encoding/shape.ts";
+import { quoteForShell } from "../../../lib/base/shell.ts";
 import type {
   Compare,
   KeyValue,
@@ -57,9 +58,10 @@ const ANY_MEMBER: Route = { timeoutMs: 5_000, retryMs: 2_000 };
 export class EtcdHistory {
   /** The operations with which a transaction must end, so that `check` can use its response. */
   readonly reads: readonly RequestOp[];
+  /** The options that locate this oracle in advised commands. */
+  readonly flags: string;
   readonly #members: EtcdMembers;
   readonly #keys: Keys;
-  readonly #flags: string;
   readonly #history: CommitHistory;
   #seen: Found | undefined;
   /** A rollback that was detected. It counts even if a later leader has covered its traces. */
@@ -69,9 +71,9 @@ export class EtcdHistory {
     this.reads = [get(keys.leader), get(keys.fence), get(keys.head)];
     this.#members = members;
     this.#keys = keys;
-    this.#flags = `--etcd-endpoints ${members.endpoints.join(",")} --etcd-prefix ${keys.all}`;
+    this.flags = `--etcd-endpoints ${members.endpoints.join(",")} --etcd-prefix ${quoteForShell(keys.all.toString())}`;
     const block = (reason: string): Promise<void> => this.#block(reason);
-    this.#history = new CommitHistory({ store: "etcd", flags: this.#flags, block });
+    this.#history = new CommitHistory({ store: "etcd", flags: this.flags, block });
   }
 
   /** The newest state seen so far. Read it before sending a request, and pass it to `check`. */
@@ -121,7 +123,7 @@ export class EtcdHistory {
 
   /** Describes the mark, and how to clear it. */
   describeMark(reason: string): string {
-    return `etcd was rolled back: ${reason}. ${adviseRecovery(this.#flags)}`;
+    return `etcd was rolled back: ${reason}. ${adviseRecovery(this.flags)}`;
   }
 
   async #check(found: Found, before: Found | undefined): Promise<Found> {

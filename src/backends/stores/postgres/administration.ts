@@ -2,15 +2,18 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { OracleError } from "../../../lib/base/errors.ts";
+import { failpoint, failpointsArmed } from "../../../lib/base/failpoints.ts";
 import { silentLogger } from "../../../lib/base/logger.ts";
 import { importChanges } from "../../../oracle/rules/import.ts";
 import { type OracleChange, OracleTables } from "../../../oracle/rules/state.ts";
 import type { StoreStatus } from "../../../oracle/store-status.ts";
-import type {
-  Holder,
-  MergeOptions,
-  StoreAdministration,
-  StoreContents,
+import {
+  type Created,
+  createIncompleteError,
+  type Holder,
+  type MergeOptions,
+  type StoreAdministration,
+  type StoreContents,
 } from "../shared/administration.ts";
 import { findStateFaults, limitFaults } from "../shared/audit.ts";
 import { acceptedHead } from "../shared/head.ts";
@@ -23,7 +26,13 @@ import { Items, KEYS } from "./items.ts";
 import { DatabaseMonitor } from "./monitor.ts";
 import { type PostgresAccess, resolveSchema } from "./options.ts";
 import { namesIn } from "./schema.ts";
-import { type HeadRow, isMissingTable, type Statements, type StoredItem } from "./statements.ts";
+import {
+  type HeadRow,
+  IMPORTING,
+  isMissingTable,
+  type Statements,
+  type StoredItem,
+} from "./statements.ts";
 
 /** A leader that writes no heartbeat for this long, in ms, is considered to have stopped. */
 const SILENCE_MS = 3_000;
@@ -70,14 +79,7 @@ class OracleInPostgres implements StoreAdministration {
       }));
     } catch (error) {
       if (!isMissingTable(error)) throw error;
-      // Treating the other table as empty would hide its sequences from `recover`.
-      const sql = "select 1 where coalesce(to_regclass($1), to_regclass($2)) is not null";
-      if ((await this.#connections.query(sql, [head, items])).length > 0) {
-        throw new OracleError(
-          "TSO_STORAGE",
-          `${error.message}. Start a server to recreate that table, and then run: tsoracle recover ${this.#database.recoverFlags}`,
-        );
-      }
+      await this.#database.refuseLoneTable();
       const tables = new OracleTables();
       return { exists: false, holder: { type: "none" }, head: undefined, tables, faults: [] };
     }
@@ -100,7 +102,24 @@ class OracleInPostgres implements StoreAdministration {
     return this.#monitor.status;
   }
 
-  /** The import is one transaction, so it is never incomplete. */
+  async create(changes: readonly OracleChange[]): Promise<Created> {
+    await this.#monitor.checkSettings();
+    await this.#database.refuseLoneTable();
+    await this.#database.createTables();
+    const statements = await this.#database.statements();
+    const row = await statements.read();
+    if (row?.blocked === IMPORTING) return "importing";
+    if (row === undefined || row.head !== undefined || row.blocked !== undefined) return "occupied";
+    if (await statements.hasItems()) return "occupied";
+    const head = { ...beginEpoch(undefined), changes };
+    const place = await statements.takeOver(row, { head, token: randomUUID(), leader: undefined });
+    return place === undefined ? "occupied" : "created";
+  }
+
+  /**
+   * The import is one transaction. An earlier one blocks the servers, so that they do not serve the
+   * state that an interrupted import was meant to replace.
+   */
   async merge(
     imported: OracleTables,
     { restoredAtMs }: MergeOptions,
@@ -115,13 +134,23 @@ class OracleInPostgres implements StoreAdministration {
       );
     }
     if (holder.type === "rollback" && restoredAtMs === undefined) {
-      throw locked(`${holder.reason}. ${adviseRecovery(this.#database.recoverFlags)}`);
+      throw locked(`${holder.reason}. ${adviseRecovery(this.#database.flags)}`);
     }
     if (found === undefined) await statements.block(NO_ROW);
-    const row = found ?? (await statements.read());
-    return this.#connections.transaction(beginWrite(CHUNK.ms), (session) =>
-      mergeInto(statements.within(session), row, imported, restoredAtMs),
-    );
+    const isFree = found !== undefined && holder.type === "none";
+    const row = await (isFree ? statements.blockForImport(found) : (found ?? statements.read()));
+    if (row === undefined) throw locked(CONCURRENT);
+    try {
+      if (failpointsArmed()) await failpoint("store-import/blocked");
+      return await this.#connections.transaction(beginWrite(CHUNK.ms), (session) =>
+        mergeInto(statements.within(session), row, imported, restoredAtMs),
+      );
+    } catch (error) {
+      if (!(error instanceof OracleError)) throw createIncompleteError(error);
+      // A repetition would be refused too, so the servers get their unchanged state back.
+      if (isFree) await statements.unblock();
+      throw error;
+    }
   }
 
   async close(): Promise<void> {
@@ -143,11 +172,20 @@ class OracleInPostgres implements StoreAdministration {
       if (performance.now() > endsAt) break;
       await delay(BEAT_MS / 2);
     }
-    const reason = row === undefined ? NO_ROW : (row.blocked ?? describeMove(row, false));
-    return { row, holder: reason === undefined ? { type: "none" } : { type: "rollback", reason } };
+    return { row, holder: findBlocker(row) };
   }
 }
 
+/** An import must not hide a rollback that has happened since it was interrupted. */
+function findBlocker(row: HeadRow | undefined): Holder {
+  if (row === undefined) return { type: "rollback", reason: NO_ROW };
+  const isImporting = row.blocked === IMPORTING;
+  const reason = (isImporting ? undefined : row.blocked) ?? describeMove(row, false);
+  if (reason !== undefined) return { type: "rollback", reason };
+  return { type: isImporting ? "import" : "none" };
+}
+
+const CONCURRENT = "a server or another import started at the same time";
 const NO_ROW = "the row in the table head is missing";
 /** An epoch begins before the first item is written, so no server or import leaves this behind. */
 const NO_STATE =
@@ -177,24 +215,24 @@ async function audit(
   const tables = await new Items().load(head, statements.readItems(row?.token), { decode });
   if (head !== undefined) faults.push(...findStateFaults(tables, head));
   else if (hasItems) faults.unshift(NO_STATE);
-  const exists = head !== undefined || holder.type === "rollback";
+  const exists = head !== undefined || holder.type !== "none";
   return { exists, head, tables, faults: limitFaults(faults) };
 }
 
 async function mergeInto(
   statements: Statements,
-  row: HeadRow | undefined,
+  row: HeadRow,
   imported: OracleTables,
   restoredAtMs: number | undefined,
 ): Promise<readonly OracleChange[]> {
-  const begun = beginEpoch(row?.head, restoredAtMs);
-  const head = restoredAtMs === undefined ? begun : acceptedHead(row?.head, begun);
+  const begun = beginEpoch(row.head, restoredAtMs);
+  const head = restoredAtMs === undefined ? begun : acceptedHead(row.head, begun);
   const token = randomUUID();
-  let place = row && (await statements.takeOver(row, { head, token, leader: undefined }));
-  if (place === undefined) throw locked("a server or another import started at the same time");
+  let place = await statements.takeOver(row, { head, token, leader: undefined });
+  if (place === undefined) throw locked(CONCURRENT);
   const items = new Items();
   const current = await items.load(head, statements.readItems(token));
-  const inferred = row?.head === undefined ? inferClock(current) : [];
+  const inferred = row.head === undefined ? inferClock(current) : [];
   for (const change of inferred) current.change(change);
   // The imported fence is skipped, because in a shared store epochs come from the election.
   const changes = inferred.concat(
@@ -206,6 +244,7 @@ async function mergeInto(
     place = { ...place, head: { ...place.head, changes: plan.inHead } };
     await statements.commit(token, place, plan.items, CHUNK.ms);
     plan.onCommitted();
+    if (failpointsArmed()) await failpoint("store-import/written");
   }
   return changes;
 }

@@ -1,6 +1,7 @@
 /** One server's view of the database. Every row that it returns was checked for a rollback. */
 import { messageOf, OracleError } from "../../../lib/base/errors.ts";
 import type { Logger } from "../../../lib/base/logger.ts";
+import { quoteForShell } from "../../../lib/base/shell.ts";
 import { CommitHistory } from "../shared/history.ts";
 import { type Connections, PostgresError } from "./connections.ts";
 import { buildHomeSql, isWithheld } from "./home.ts";
@@ -13,7 +14,7 @@ const IDLE_MS = 5_000;
 export class StoreDatabase {
   readonly names: Names;
   /** The options that locate this oracle in advised commands. The real URL may hold a password. */
-  readonly recoverFlags: string;
+  readonly flags: string;
   readonly history: CommitHistory;
   /** The last error, if no row has been received since. */
   lastFailure: string | undefined;
@@ -24,12 +25,12 @@ export class StoreDatabase {
 
   constructor(connections: Connections, names: Names, logger: Logger) {
     this.names = names;
-    this.recoverFlags = `--postgres-url URL --postgres-schema ${names.unquotedSchema}`;
+    this.flags = `--postgres-url URL --postgres-schema ${quoteForShell(names.unquotedSchema)}`;
     this.#connections = connections;
     this.#logger = logger;
     this.history = new CommitHistory({
       store: "PostgreSQL",
-      flags: this.recoverFlags,
+      flags: this.flags,
       block: (reason) => this.#block(reason),
     });
   }
@@ -78,6 +79,24 @@ export class StoreDatabase {
 
   failOver(): void {
     this.#connections.failOver();
+  }
+
+  /**
+   * Treating a schema with only one table as empty would hide the sequences in it.
+   * @throws OracleError TSO_STORAGE
+   */
+  async refuseLoneTable(): Promise<void> {
+    const { head, items } = this.names;
+    const [lone] = await this.#connections.query<{ missing: string }>(
+      `select case when to_regclass($1) is null then $1 else $2 end as missing
+       where (to_regclass($1) is null) <> (to_regclass($2) is null)`,
+      [head, items],
+    );
+    if (lone === undefined) return;
+    throw new OracleError(
+      "TSO_STORAGE",
+      `only one of the oracle's two tables exists: check the schema. If it is correct, recreate ${lone.missing} with its statement from \`tsoracle serve postgres --print-schema\`, and then run: tsoracle recover ${this.flags}`,
+    );
   }
 
   /** @throws OracleError TSO_INVALID_OPTION if the role may not create the tables. */

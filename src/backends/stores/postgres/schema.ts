@@ -17,8 +17,8 @@ export function namesIn(name: string): Names {
 }
 
 /**
- * Returns the SQL that creates the store's tables, for a migration tool. A server whose role may
- * create them does not need it.
+ * Returns the SQL that creates the store's tables, for a migration tool. `tsoracle init` creates them
+ * itself if its role may.
  * @param schema The name of the schema. The default is "tsoracle".
  * @throws OracleError TSO_INVALID_OPTION if the name is invalid.
  */

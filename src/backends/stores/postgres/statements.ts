@@ -20,9 +20,12 @@ export interface HeadRow {
   readonly token: string;
   readonly home: string | undefined;
   readonly currentHome: string;
-  /** The mark of a rollback: the reason why no server may lead. */
+  /** The reason why no server may lead: the mark of a rollback, or `IMPORTING`. */
   readonly blocked: string | undefined;
 }
+
+/** The value of `blocked` from the start of an import until its transaction commits. */
+export const IMPORTING = "an import is in progress or was interrupted";
 
 /** The row as of a writer's last write. */
 export interface Place {
@@ -161,9 +164,9 @@ export class Statements {
     const { head } = this.#names;
     const updated = await this.#run(
       "write",
-      `update ${head} set blocked = coalesce(blocked, $1), leader = null, token = $2
+      `update ${head} set blocked = coalesce(nullif(blocked, $3), $1), leader = null, token = $2
        where id = 1 and ${SETTINGS} returning id`,
-      [reason, randomUUID()],
+      [reason, randomUUID(), IMPORTING],
     );
     if (updated.length > 0) return;
     // Separate, because an ordinary role has no right to insert. No server leads without the row.
@@ -173,6 +176,28 @@ export class Statements {
        on conflict (id) do update set blocked = $1, leader = null, token = default`,
       [reason],
     );
+  }
+
+  /**
+   * Keeps servers from taking over, unless the row has changed since it was read. The token stays,
+   * because a paused leader would take a new one in its own epoch for a rollback.
+   * @returns The new row, or `undefined` if the row had changed.
+   */
+  async blockForImport({ token, beat }: HeadRow): Promise<HeadRow | undefined> {
+    const sql = `update ${this.#names.head} set blocked = $3, beat = beat + 1
+      where id = 1 and token = $1 and beat = $2 and ${SETTINGS} returning ${this.#columns}`;
+    return toRow(await this.#run("write", sql, [token, beat, IMPORTING]));
+  }
+
+  /** Undoes `blockForImport`. */
+  async unblock(): Promise<void> {
+    const sql = `update ${this.#names.head} set blocked = null
+      where id = 1 and blocked = $1 and ${SETTINGS}`;
+    await this.#run("write", sql, [IMPORTING]);
+  }
+
+  async hasItems(): Promise<boolean> {
+    return (await this.#run("read", `select 1 from ${this.#names.items} limit 1`, [])).length > 0;
   }
 
   /**

@@ -31,11 +31,12 @@ const BATCH_BYTES = 256 * 1024;
 /** A `FencedStore` backed by PostgreSQL. Pass it to `storeDriver`. */
 export interface PostgresStore extends FencedStore {
   /**
-   * Verifies the credentials and the database's settings, and creates the tables if they are
-   * missing. This call is optional. It does not fail if the database is unreachable, because the
-   * store keeps retrying in that case.
-   * @throws OracleError TSO_INVALID_OPTION if the database rejects the role or has unsafe settings;
-   * TSO_WRONG_FORMAT if `create` is false and there is no data.
+   * Verifies the credentials and the database's settings, and that the data exists. With `create`,
+   * it creates missing tables instead. This call is optional. It does not fail if the database is
+   * unreachable, because the store keeps retrying in that case.
+   * @throws OracleError TSO_INVALID_OPTION if the database rejects the role or has unsafe settings,
+   * or if `create` is set although the state has been used; TSO_WRONG_FORMAT if there is no data;
+   * TSO_STORAGE if one of the two tables is missing.
    */
   check(): Promise<void>;
   /**

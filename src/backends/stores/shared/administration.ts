@@ -1,4 +1,5 @@
 /** The interface of a store for commands that work without a server. */
+import { messageOf } from "../../../lib/base/errors.ts";
 import type { OracleChange, OracleTables } from "../../../oracle/rules/state.ts";
 import type { StoreStatus } from "../../../oracle/store-status.ts";
 import type { Head } from "./head.ts";
@@ -23,7 +24,10 @@ export interface StoreContents {
 }
 
 export interface MergeOptions {
-  /** Identifies the imported data. After an interrupted import, only the same data is accepted. */
+  /**
+   * Identifies the imported data. If an interrupted import may have written a part of its data, only
+   * the same data is accepted.
+   */
   readonly digest: string;
   /**
    * The wall-clock time, if the operator has accounted for everything that was lost. Only such a
@@ -31,6 +35,9 @@ export interface MergeOptions {
    */
   readonly restoredAtMs?: number | undefined;
 }
+
+/** "occupied" means that the location has a state, any part of one, or the mark of a rollback. */
+export type Created = "created" | "occupied" | "importing";
 
 export interface StoreAdministration {
   /** Names the store and the location in it, without credentials. */
@@ -41,11 +48,22 @@ export interface StoreAdministration {
   findState(): Promise<"present" | "empty" | "absent">;
   /** Checks the store's members and settings. */
   status(): Promise<StoreStatus | undefined>;
+  /** Atomically creates a state whose head has these changes, if the location is empty. */
+  create(changes: readonly OracleChange[]): Promise<Created>;
   /**
-   * Merges a state into the stored one, and returns the changes. See `importChanges`.
+   * Merges a state into the stored one, and returns the changes. See `importChanges`. After a merge
+   * that has failed, no server leads until one succeeds, unless the two states conflict.
    * @throws OracleError TSO_LOCKED, without changing anything, if a server is leading, or if the
    * store was rolled back and `restoredAtMs` is missing.
    */
   merge(imported: OracleTables, options: MergeOptions): Promise<readonly OracleChange[]>;
   close(): Promise<void>;
+}
+
+/** The error of a merge that has left the servers blocked. */
+export function createIncompleteError(cause: unknown): Error {
+  return new Error(
+    `${messageOf(cause)}. The import may be incomplete, and no server can lead until it is complete: repeat the import or the recovery`,
+    { cause },
+  );
 }

@@ -7,6 +7,7 @@ import { Keys } from "../../../../src/backends/stores/etcd/keys.ts";
 import { EtcdMembers } from "../../../../src/backends/stores/etcd/members.ts";
 import { StoreOnEtcd } from "../../../../src/backends/stores/etcd/store.ts";
 import { METHODS, type Member } from "../../../../src/backends/stores/etcd/wire.ts";
+import { armFailpoint } from "../../../../src/lib/base/failpoints.ts";
 import { silentLogger } from "../../../../src/lib/base/logger.ts";
 import { createPrng } from "../../../../src/lib/base/prng.ts";
 import type { ServedLeadership } from "../../../../src/oracle/driver.ts";
@@ -57,21 +58,20 @@ function state(count: number, next: bigint): OracleTables {
   return tables;
 }
 
+function openStore(create: boolean): StoreOnEtcd {
+  const own = { advertise: "s:1", leaseSeconds: 2, create, logger: silentLogger, prefix: "/o/" };
+  const store = new StoreOnEtcd(new EtcdMembers(etcd.members(1), undefined), own);
+  closing.push(() => store.close());
+  return store;
+}
+
 /** The last thing that a server on the same etcd hears about who leads. */
 function server(): { readonly hears: () => ServedLeadership | undefined } {
-  const own = {
-    advertise: "s:1",
-    leaseSeconds: 2,
-    create: true,
-    logger: silentLogger,
-    prefix: "/o/",
-  };
-  const store = new StoreOnEtcd(new EtcdMembers(etcd.members(1), undefined), own);
+  const store = openStore(false);
   let last: ServedLeadership | undefined;
   void (async () => {
     for await (const event of store.leadership()) last = event;
   })();
-  closing.push(() => store.close());
   return { hears: () => last };
 }
 
@@ -112,8 +112,8 @@ test("a large import that is cut off keeps servers from leading until it was rep
     ...member,
     call: (method, request, options) => {
       if (method.path === METHODS.txn.path) transactions += 1;
-      // two to hold the key, two to open, one to keep it permanently, and the first commit
-      if (transactions <= 6) return member.call(method, request, options);
+      // two to hold the key, two to open, and the first commit
+      if (transactions <= 5) return member.call(method, request, options);
       const details = "the connection was lost";
       return Promise.reject(new EtcdError("e:1", { code: status.UNAVAILABLE, details }));
     },
@@ -141,6 +141,30 @@ test("a large import that is cut off keeps servers from leading until it was rep
   expect(waiting.hears()).toMatchObject({ role: "leader" });
   const { tables } = await during(oracle().read());
   expect(tables).toMatchObject({ sequenceCount: 10_000, leaseCount: 1, highWater: 5_000 });
+});
+
+test("an import that has written nothing blocks servers, and another file completes it", async () => {
+  const disarm = armFailpoint("store-import/blocked", () => Promise.reject(new Error("cut off")));
+  const cut = during(oracle().merge(state(1, 2n), { digest: "a" })).finally(disarm);
+  await expect(cut).rejects.toThrow(/repeat the import/);
+  const waiting = server();
+  await vi.advanceTimersByTimeAsync(120_000);
+  expect(waiting.hears()).toMatchObject({ reason: "store-unavailable" });
+  expect(await during(oracle().create([]))).toBe("importing");
+  await expect(during(openStore(true).check())).rejects.toThrow("already has data");
+  await during(oracle().merge(state(1, 5n), { digest: "b" }));
+  await vi.advanceTimersByTimeAsync(5_000);
+  expect(waiting.hears()).toMatchObject({ role: "leader" });
+});
+
+test("of two concurrent initialisations, one creates the state", async () => {
+  const seeds = [1_000, 2_000];
+  const results = await during(
+    Promise.all(seeds.map((highWater) => oracle().create([{ type: "high-water", highWater }]))),
+  );
+  expect(results.toSorted()).toEqual(["created", "occupied"]);
+  const { tables, faults } = await during(oracle().read());
+  expect([tables.highWater, faults]).toEqual([seeds[results.indexOf("created")], []]);
 });
 
 const settings = { maxClaims: 20_000, retentionMs: 0, maxSessions: 20_000 };
@@ -171,7 +195,7 @@ test("claims and sessions are imported, even if that is cut off", async () => {
     ...member,
     call: (method, request, options) => {
       if (method.path === METHODS.txn.path) transactions += 1;
-      if (transactions <= 6) return member.call(method, request, options);
+      if (transactions <= 5) return member.call(method, request, options);
       const details = "the connection was lost";
       return Promise.reject(new EtcdError("e:1", { code: status.UNAVAILABLE, details }));
     },

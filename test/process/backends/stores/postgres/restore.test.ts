@@ -2,6 +2,7 @@
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect } from "vitest";
 import { openPostgres } from "../../../../../src/backends/stores/postgres/administration.ts";
+import { postgresStore, schemaSql } from "../../../../../src/backends/stores/postgres/index.ts";
 import { runInProcess } from "../../../../support/in-process.ts";
 import { PostgresServer, urlOf } from "../../../../support/postgres/postgres-server.ts";
 import { Relay } from "../../../../support/postgres/relay.ts";
@@ -62,19 +63,44 @@ describe.skipIf(isMissing("postgres"))("nothing is granted until the operator re
     ["required", "drop schema required cascade"],
     ["partial", "drop table partial.items"],
   ] as const)(
-    "a leader that requires data leaves the mark after: $1",
+    "a leader without `create` leaves the mark after: $1",
     async ([schema, drop], { scene }) => {
       await (await scene.serve(postgres.url, { schema })).close();
-      const leader = await scene.serve(postgres.url, { schema, create: false });
+      const leader = await scene.serve(postgres.url, { schema });
       await leader.take(3);
       await postgres.sql(drop);
       await leader.expectStopped();
       await leader.close();
 
-      const next = await scene.expectBlocked(postgres.url, { schema, create: true });
+      const next = await scene.expectBlocked(postgres.url, { schema });
       expect(JSON.parse((await runOn(schema, "doctor", "--json")).stdout).faults).toEqual([]);
       await scene.recover(postgres.url, { schema, next: 3 });
       expect(await next.take()).toEqual([3]);
+    },
+  );
+
+  test.for(["head", "items"])(
+    "the table %s, dropped while no server runs",
+    async (table, { scene }) => {
+      const schema = `without_${table}`;
+      const leader = await scene.serve(postgres.url, { schema });
+      await leader.take(3);
+      await leader.close();
+      await postgres.sql(`drop table ${schema}.${table}`);
+      for (const create of [false, true]) {
+        const store = await scene.add(
+          postgresStore({ url: postgres.url, schema, advertise: "a:1", create }),
+        );
+        await expect(store.check()).rejects.toThrow(`recreate "${schema}".${table}`);
+      }
+      expect((await runOn(schema, "init")).stderr).toContain("--print-schema");
+
+      const statements = schemaSql(schema).split(";");
+      await postgres.sql(
+        statements.find((sql) => sql.includes(`table "${schema}".${table}`)) ?? "",
+      );
+      await scene.recover(postgres.url, { schema, next: 3 });
+      expect(await (await scene.serve(postgres.url, { schema })).take()).toEqual([3]);
     },
   );
 
@@ -114,7 +140,7 @@ describe.skipIf(isMissing("postgres"))("nothing is granted until the operator re
     await production.take(3);
     await postgres.restore((await postgres.dump("production")).replaceAll("production", "staging"));
 
-    const staging = await scene.serve(postgres.url, { schema: "staging" });
+    const staging = await scene.serve(postgres.url, { schema: "staging", create: false });
     await staging.expectNoGrants();
     await staging.expectBlocked();
     expect(await production.take()).toEqual([3]);

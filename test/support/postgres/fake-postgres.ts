@@ -33,6 +33,7 @@ export class FakePostgres {
     if (sql.startsWith("with h as")) return this.#commit(values);
     if (sql.startsWith("select leader")) return this.#read();
     if (sql.startsWith("select i.*")) return this.#readItems(values);
+    if (sql.startsWith("select 1 from")) return [...this.#items.values()].slice(0, 1);
     if (sql.includes("set epoch =")) return this.#takeOver(values);
     if (sql.includes("set blocked =")) {
       const [blocked, token] = values;

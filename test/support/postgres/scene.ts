@@ -35,6 +35,7 @@ interface Closable {
 
 export class Scene {
   readonly #opened: Closable[] = [];
+  readonly #schemas = new Set<string | undefined>();
 
   /** Closes the resource at the end of the test, before those that were added earlier. */
   async add<T extends Closable>(opening: T | Promise<T>): Promise<T> {
@@ -43,10 +44,20 @@ export class Scene {
     return opened;
   }
 
+  /** Returns the option `create` for the next server, which is set for the first one of a schema. */
+  takePermission(schema: string | undefined): boolean {
+    const isFirst = !this.#schemas.has(schema);
+    this.#schemas.add(schema);
+    return isFirst;
+  }
+
   /** Starts a server, and returns when it serves, follows a leader or cannot use its store. */
   async serve(url: string, options: Partial<PostgresStoreOptions> = {}): Promise<Oracle> {
     const advertise = `127.0.0.1:${await reservePort()}`;
-    const driver = storeDriver(postgresStore({ url, advertise, leaseSeconds: 1, ...options }));
+    const create = this.takePermission(options.schema);
+    const driver = storeDriver(
+      postgresStore({ url, advertise, create, leaseSeconds: 1, ...options }),
+    );
     const oracle = await this.add(Oracle.start(driver, advertise));
     await until("the server has read the store", () => oracle.hasSettled || undefined);
     return oracle;

@@ -172,9 +172,9 @@ export class PostgresDatabase implements Database {
     const election = new PostgresElection(this.#connect(link), {
       ...options,
       schema: "tsoracle",
+      create: this.#servers === 0,
       advertise: `server-${this.#servers++}:1`,
       losslessFailover: this.losslessFailover,
-      create: true,
       stepDown: new StepDown(options),
       checkSettings: async () => undefined,
     });

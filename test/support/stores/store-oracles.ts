@@ -1,5 +1,13 @@
 /** Servers in separate processes that share one store. */
+import { expect } from "vitest";
+import { runInProcess } from "../in-process.ts";
 import { ManagedNode, NodeGroup } from "../processes/node-group.ts";
+
+/** Runs `tsoracle init` with the flags that locate a store. */
+export async function initialiseStore(flags: readonly string[]): Promise<void> {
+  const { code, stderr } = await runInProcess(["init", ...flags]);
+  expect(code, stderr).toBe(0);
+}
 
 export class StoreOracles extends NodeGroup {
   /**

@@ -5,6 +5,7 @@
 
 import fc from "fast-check";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { createState } from "../../../../src/backends/stores/etcd/creating.ts";
 import { fenceCodec, Keys } from "../../../../src/backends/stores/etcd/keys.ts";
 import { EtcdMembers } from "../../../../src/backends/stores/etcd/members.ts";
 import { StoreOnEtcd } from "../../../../src/backends/stores/etcd/store.ts";
@@ -198,6 +199,9 @@ async function simulate(
 ): Promise<Run> {
   const random = createPrng(seed);
   const etcd = new FakeEtcd(random, version);
+  const created = createState(new EtcdMembers(etcd.members(3), undefined), new Keys("/o/"), []);
+  await vi.advanceTimersByTimeAsync(1_000);
+  expect(await created).toBe("created");
   const stopping = new AbortController();
   const run: Run = {
     etcd,
@@ -222,7 +226,7 @@ async function simulate(
     const store = new StoreOnEtcd(new EtcdMembers(etcd.members(3, isDeaf), undefined), {
       advertise: `server-${server}:1`,
       leaseSeconds: 2,
-      create: true,
+      create: false,
       logger: silentLogger,
       prefix: "/o/",
     });

@@ -49,7 +49,7 @@ interface Server {
 function serve(
   name: string,
   change: (member: Member) => Partial<Member> = () => ({}),
-  create = true,
+  create = etcd.value("/o/head") === undefined,
   subscribe = (store: StoreOnEtcd) => store.leadership(),
 ): Server {
   const logged: string[] = [];
@@ -485,7 +485,7 @@ describe("a rollback", () => {
   test("that an earlier release has marked blocks servers too", async () => {
     const mark = { reign: 1n, instance: "set-back 6f1c", endpoint: "" };
     await write(...raiseFence(new Keys("/o/"), mark));
-    const server = serve("later");
+    const server = serve("later", undefined, false);
     await wait(1_000);
     expect(server.events.at(-1)).toEqual(unavailable("tsoracle recover"));
   });
@@ -546,7 +546,7 @@ describe("a prefix without data", () => {
     await wait(1_000);
     const refusal = {
       code: "TSO_WRONG_FORMAT",
-      message: expect.stringContaining("no data under /o/"),
+      message: expect.stringContaining("/o/ has no data"),
     };
     expect(server.failure).toMatchObject(refusal);
     await expect(passing(server.store.check())).rejects.toMatchObject(refusal);

@@ -134,7 +134,7 @@ describe("the options of the PostgreSQL store", () => {
       leaseSeconds: 3,
       losslessFailover: false,
       allowUnsafeSettings: false,
-      create: true,
+      create: false,
     });
   });
 

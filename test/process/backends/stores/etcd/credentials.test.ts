@@ -48,7 +48,7 @@ test.skipIf(isMissing("etcd", "etcdctl"))(
     writeFileSync(file("password"), "first\n");
     const address = `127.0.0.1:${(await reservePorts(1))[0]}`;
     const server = processes.start([
-      ...["serve", "etcd", "--listen", address, "--etcd-endpoints", endpoint],
+      ...["serve", "etcd", "--init", "--listen", address, "--etcd-endpoints", endpoint],
       ...["--etcd-ca", locatePem("authority.pem"), "--etcd-cert", file("cert")],
       ...["--etcd-key", file("key"), "--etcd-user", "oracle"],
       ...["--etcd-password-file", file("password")],

@@ -49,16 +49,19 @@ describe.skipIf(isMissing("etcd"))("the oracle on three members of etcd", () => 
   async function make(): Promise<DriverUnderTest> {
     oracles += 1;
     const prefix = `/oracle-${oracles}/`;
-    const open = (): { readonly store: EtcdStore; readonly driver: ConsensusDriver } => {
+    const open = (
+      create = false,
+    ): { readonly store: EtcdStore; readonly driver: ConsensusDriver } => {
       const store = etcdStore({
         endpoints: etcd.endpoints,
         advertise: "127.0.0.1:1",
         prefix,
+        create,
         leaseSeconds: 2,
       });
       return { store, driver: storeDriver(store) };
     };
-    let { driver } = open();
+    let { driver } = open(true);
     return {
       driver,
       reopen: async () => {

@@ -39,7 +39,13 @@ describe.skipIf(isMissing("etcd", "etcdctl"))("a store on etcd", () => {
 
   function open(etcd: EtcdCluster, options: Partial<EtcdStoreOptions> = {}): Opened {
     const { endpoints } = etcd;
-    const store = etcdStore({ endpoints, advertise: "127.0.0.1:1", leaseSeconds: 2, ...options });
+    const store = etcdStore({
+      endpoints,
+      advertise: "127.0.0.1:1",
+      leaseSeconds: 2,
+      create: true,
+      ...options,
+    });
     const driver = storeDriver(store);
     const fixture = new DriverFixture({ driver });
     closing.push(() => fixture.end());
@@ -127,7 +133,7 @@ describe.skipIf(isMissing("etcd", "etcdctl"))("a store on etcd", () => {
       }
     })();
     await first.store.resign();
-    const second = open(etcd);
+    const second = open(etcd, { create: false });
     await until("the state is read", async () => {
       const epoch = await second.fixture.leaderEpoch();
       await second.driver.confirm(epoch, { view: true });
@@ -157,7 +163,7 @@ describe.skipIf(isMissing("etcd", "etcdctl"))("a store on etcd", () => {
     for (const id of [1, 20]) await first.driver.submit({ type: "session-close", epoch, id });
     await first.store.resign();
 
-    const second = open(etcd);
+    const second = open(etcd, { create: false });
     await second.fixture.takeOver();
     const { claims } = second.driver.view();
     expect(claims).toMatchObject({ sessionsOpened: 200, sessionCount: 198, answerCount: 198 });

@@ -12,7 +12,7 @@ import { type Fault, Relay } from "../../../../support/postgres/relay.ts";
 import type { ClusterRun } from "../../../../support/processes/cluster-run.ts";
 import { reservePorts } from "../../../../support/processes/ports.ts";
 import { outage, prng, type Rounds, testChaos } from "../../../../support/stores/chaos.ts";
-import { StoreOracles } from "../../../../support/stores/store-oracles.ts";
+import { initialiseStore, StoreOracles } from "../../../../support/stores/store-oracles.ts";
 import { isMissing } from "../../../../support/tools.ts";
 import { until } from "../../../../support/until.ts";
 
@@ -37,6 +37,7 @@ class PostgresOracles extends StoreOracles {
 
 async function start(): Promise<PostgresOracles> {
   const postgres = await PostgresServer.start();
+  await initialiseStore(["--postgres-url", postgres.url]);
   const pooler = await PgBouncer.start(postgres);
   return new PostgresOracles(await reservePorts(2), postgres, pooler, await Relay.to(pooler));
 }

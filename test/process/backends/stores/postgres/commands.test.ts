@@ -56,6 +56,7 @@ describe.skipIf(isMissing("postgres"))("the commands for servers on PostgreSQL",
       grant usage on schema tsoracle to oracle;
       grant select, update on tsoracle.head to oracle;
       grant select, insert, update, delete on tsoracle.items to oracle`);
+    succeeded(await onStore("init"));
     writeFileSync(join(directory, "password"), `${PASSWORD}\n`);
     leader = await serve(
       ["--postgres-url", urlWith(PASSWORD), "--log", "debug", "--metrics-listen", "127.0.0.1:0"],
@@ -166,7 +167,7 @@ describe.skipIf(isMissing("postgres"))("the commands for servers on PostgreSQL",
       JSON.parse(succeeded(await asOwner("moved", "import", exported, "--json"))),
     ).toMatchObject({ schema: "moved", sequences: expect.any(Number) });
     expect(succeeded(await asOwner("moved", "import", exported))).toContain("nothing was changed");
-    const flags = ["--postgres-url", database.url, "--postgres-schema", "moved", "--require-data"];
+    const flags = ["--postgres-url", database.url, "--postgres-schema", "moved"];
     endpoints = await (await serve(flags)).leading();
     expect(await onServers("seq", "next", "invoices", "-n", "5", "--claim", "order-1")).toMatch(
       /^0\n/,

@@ -38,9 +38,11 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("the oracle on PostgreSQL", 
   async function make(url: string): Promise<DriverUnderTest> {
     const schema = `oracle${++oracles}`;
     // The suite expects a leadership to last, so a slow machine must not outlast the lease.
-    const open = () =>
-      storeDriver(postgresStore({ url, schema, advertise: "127.0.0.1:1", leaseSeconds: 60 }));
-    let driver = open();
+    const open = (create = false) =>
+      storeDriver(
+        postgresStore({ url, schema, create, advertise: "127.0.0.1:1", leaseSeconds: 60 }),
+      );
+    let driver = open(true);
     return {
       driver,
       reopen: async () => {

@@ -21,7 +21,8 @@ const CLAIM_SETTINGS = { maxClaims: 1_000, retentionMs: 0, maxSessions: 1_000 };
 
 /** A driver whose leadership lasts however slow the machine is. Closing it resigns. */
 async function open(scene: Scene, url: string, schema: string): Promise<DriverFixture> {
-  const store = postgresStore({ url, schema, advertise: "127.0.0.1:1", leaseSeconds: 60 });
+  const create = scene.takePermission(schema);
+  const store = postgresStore({ url, schema, create, advertise: "127.0.0.1:1", leaseSeconds: 60 });
   const fixture = new DriverFixture({ driver: storeDriver(store) });
   await scene.add({ close: () => fixture.end() });
   return fixture;
@@ -61,7 +62,7 @@ describe.skipIf(isMissing("postgres"))("a store on PostgreSQL", () => {
   test("many servers create the schema simultaneously, and one of them leads", async ({
     scene,
   }) => {
-    const options = { url: postgres.url, schema: "first", leaseSeconds: 60 };
+    const options = { url: postgres.url, schema: "first", create: true, leaseSeconds: 60 };
     const stores = await Promise.all(
       Array.from({ length: 12 }, (_, at) =>
         scene.add(postgresStore({ ...options, advertise: `127.0.0.1:${at + 1}` })),
@@ -221,7 +222,7 @@ describe.skipIf(isMissing("postgres"))("a store on PostgreSQL", () => {
     const relay = await scene.add(Relay.to(postgres));
     disturbOnce(relay, "create table", { type: "truncate" });
     await scene.serve(relay.url, { schema });
-    expect(await (await scene.serve(postgres.url, { schema })).take()).toEqual([0]);
+    expect(await (await scene.serve(postgres.url, { schema, create: true })).take()).toEqual([0]);
   });
 
   test("a standby names the session that keeps it from taking over", async ({ scene }) => {

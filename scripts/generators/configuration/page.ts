@@ -43,8 +43,8 @@ Save the configuration file, and every other text file that tsoracle reads, as U
 order mark. A file in another encoding, such as Latin-1, is refused.
 
 The flags \`--state-dir\` and \`--data-dir\` are interchangeable, but their variables and file keys are
-not. \`serve file\` and \`init\` read only \`TSORACLE_STATE_DIR\`, \`seq list\` reads neither variable, and
-other commands read only \`TSORACLE_DATA_DIR\`.
+not. \`serve file\`, and \`init\` without \`--cluster\`, read only \`TSORACLE_STATE_DIR\`. \`seq list\`
+reads neither variable, and other commands read only \`TSORACLE_DATA_DIR\`.
 
 ## Options of all servers
 
@@ -58,12 +58,29 @@ ${formatTable(all, [])}
 
 ${formatTable(file, all)}
 
+### The default directory
+
+As an exception to the rule of [the first start](../getting-started/concepts.md#the-first-start),
+\`serve file\` creates \`./tsoracle-data\` if all of these hold:
+
+- Neither \`--state-dir\`, \`--config\` nor \`--require-data\` is set.
+- No variable locates the state of another \`serve\` command, as \`TSORACLE_DATA_DIR\`,
+  \`TSORACLE_PEERS\` and \`TSORACLE_POSTGRES_URL\` do.
+- \`--listen\` and \`--http-listen\` are on loopback.
+
+The server records which default directories have served its addresses, in
+\`$XDG_STATE_HOME/tsoracle\` or else \`~/.local/state/tsoracle\`. If one in another folder has
+sequences or is running, the server exits, unless its own directory has sequences or comes from
+\`tsoracle init\`. The \`npm start\` of a tsoracle checkout is never refused.
+
+The record has up to 64 entries, and forgets those without sequences first. It does not cover other
+users, named directories, or a user whose home directory is not writable.
+
 ## Options of \`serve paxos\`
 
 A founder of a [cluster](../operations/cluster.md) requires \`--node-id\`, \`--peers\` and
 \`--tso-peers\`. A node that [joins](../operations/membership.md) requires \`--join\`, \`--listen\` and
-\`--peer-listen\` instead. Restart a node with the same options, except for \`--init\` and
-\`--require-data\`. **Here, \`TSORACLE_REQUIRE_DATA\` has no effect, and only causes a warning.**
+\`--peer-listen\` instead. Use the same options at every start.
 
 ${formatTable(paxos, all)}
 

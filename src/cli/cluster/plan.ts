@@ -11,6 +11,7 @@ import { messageOf, OracleError } from "../../lib/base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../lib/base/exit-codes.ts";
 import { isErrno, listIfExists } from "../../lib/disk/disk.ts";
 import { nodeDisk } from "../../lib/disk/node-disk.ts";
+import { isFirstRun, permitFounding } from "./founding.ts";
 
 interface Ports {
   /** The client ports of nodes 1, 2 and 3. */
@@ -38,7 +39,8 @@ const ANY = [0, 0, 0] as const;
 
 /**
  * Chooses the ports and, if they differ from those of the previous run, stores them in the data
- * directory, which is created if necessary. `clientPorts` are the ports that the user requested.
+ * directory. The first run creates that directory, with the permit to found the cluster.
+ * @param clientPorts the ports that the user requested
  * @throws OracleError if the directory contains other data; ExitError if a port is unavailable or
  * the ports cannot be stored.
  */
@@ -60,6 +62,7 @@ export async function planCluster(
     peers: ports.slice(3, 6),
     metrics: ports.slice(6),
   };
+  if (last === undefined) await permitFounding(directory);
   if (!isDeepStrictEqual(chosen, last)) await writePorts(directory, chosen);
   return { directory, ...chosen };
 }
@@ -85,7 +88,7 @@ async function writePorts(directory: string, ports: Ports): Promise<void> {
 async function readPorts(directory: string): Promise<LastPorts | undefined> {
   const found = await listIfExists(nodeDisk, directory);
   const names = found.filter((name) => name !== UNFINISHED);
-  if (names.length === 0) return undefined;
+  if (await isFirstRun(directory, names)) return undefined;
   const fault = (why: string): OracleError =>
     new OracleError(
       "TSO_WRONG_FORMAT",

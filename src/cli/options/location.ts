@@ -1,21 +1,17 @@
 /** The options that locate the state for commands that work without a server. */
 import type { Command } from "commander";
 import { usageError } from "../../lib/base/exit-codes.ts";
+import { formatName } from "../../lib/base/first-start.ts";
 import type { StateLocation } from "../../recovery/state/location.ts";
 import type { StoreLocation } from "../../recovery/state/store.ts";
 import { checkDataDir } from "../io/input-files.ts";
 import { option, readSwitches } from "./config.ts";
 import { addEtcdOptions, type EtcdFlags, etcdOptions } from "./etcd-options.ts";
-import { checkDirectoryName } from "./line-breaks.ts";
 import { addPostgresOptions, type PostgresFlags, postgresOptions } from "./postgres-options.ts";
-import { checkPrefixName, checkSchemaName } from "./store-names.ts";
 
 export interface LocationFlags extends EtcdFlags, PostgresFlags {
   readonly dataDir?: string;
 }
-
-/** The kinds of missing state that a command creates, and whose names are therefore checked. */
-type Creates = "nothing" | "store" | "anything";
 
 const LOCATIONS = [
   { name: "dataDir", flag: "--data-dir" },
@@ -32,12 +28,9 @@ export function addLocationOptions(command: Command, directoryHelp: string): Com
 /**
  * Resolves the location of the state. A flag overrides an environment variable. The client of a
  * store is loaded only when the store is opened.
- * @throws ExitError unless exactly one location is specified, or if `checkLineBreak` refuses it
+ * @throws ExitError unless exactly one location is specified
  */
-export async function resolveLocation(
-  command: Command,
-  creates: Creates = "nothing",
-): Promise<StateLocation> {
+export async function resolveLocation(command: Command): Promise<StateLocation> {
   readSwitches(command);
   const flags = command.opts<LocationFlags>();
   const given = LOCATIONS.filter(({ name }) => flags[name] !== undefined);
@@ -52,21 +45,14 @@ export async function resolveLocation(
     throw usageError(`${chosen.flag} and ${other.flag} cannot be combined: specify only one`);
   }
   refuseFlags(command, chosen.name === "postgresUrl" ? /^--etcd-/ : /^--postgres-/, chosen.flag);
-  if (chosen.name === "dataDir") {
-    const directory = flags.dataDir ?? "";
-    if (creates === "anything") await checkDirectoryName(directory);
-    return { directory };
-  }
+  if (chosen.name === "dataDir") return { directory: flags.dataDir ?? "" };
   const locate = chosen.name === "postgresUrl" ? locatePostgres : locateEtcd;
-  return { store: await locate(flags, creates !== "nothing") };
+  return { store: await locate(flags) };
 }
 
 /** @throws ExitError if the directory does not exist */
-export async function resolveExistingLocation(
-  command: Command,
-  creates?: "store",
-): Promise<StateLocation> {
-  const location = await resolveLocation(command, creates);
+export async function resolveExistingLocation(command: Command): Promise<StateLocation> {
+  const location = await resolveLocation(command);
   if ("directory" in location) await checkDataDir(location.directory);
   return location;
 }
@@ -83,25 +69,23 @@ export function refuseFlags(command: Command, flags: RegExp, chosen: string): vo
   }
 }
 
-async function locateEtcd(flags: EtcdFlags, mayCreate: boolean): Promise<StoreLocation> {
+export async function locateEtcd(flags: EtcdFlags): Promise<StoreLocation> {
   const access = await etcdOptions(flags);
-  if (mayCreate) await checkPrefixName(access);
   return {
     kind: "etcd",
     place: { prefix: access.prefix },
-    name: `etcd ${access.prefix}`,
+    name: `etcd ${formatName(access.prefix)}`,
     open: async () =>
       (await import("../../backends/stores/etcd/administration.ts")).openEtcd(access),
   };
 }
 
-async function locatePostgres(flags: PostgresFlags, mayCreate: boolean): Promise<StoreLocation> {
+export async function locatePostgres(flags: PostgresFlags): Promise<StoreLocation> {
   const access = await postgresOptions(flags);
-  if (mayCreate) await checkSchemaName(access);
   return {
     kind: "PostgreSQL",
     place: { schema: flags.postgresSchema },
-    name: `the PostgreSQL schema ${flags.postgresSchema}`,
+    name: `the PostgreSQL schema ${formatName(flags.postgresSchema)}`,
     open: async () =>
       (await import("../../backends/stores/postgres/administration.ts")).openPostgres(access),
   };

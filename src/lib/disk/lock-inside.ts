@@ -72,6 +72,15 @@ export async function removeDeadLocks(directory: string): Promise<void> {
   });
 }
 
+/** Whether a process on this machine listens on a socket in the directory. Changes nothing. */
+export async function isLockedInside(directory: string): Promise<boolean> {
+  const names = (await readdir(directory)).filter((name) => parseBootId(name) !== undefined);
+  const answers = await withShortPath(directory, (place) =>
+    Promise.all(names.map((name) => probe(join(place, name)))),
+  );
+  return answers.includes("answers");
+}
+
 /** A socket path is limited to 107 bytes, and the directory's path may be longer. */
 async function withShortPath<T>(directory: string, use: (place: string) => Promise<T>): Promise<T> {
   const handle = await open(directory, constants.O_RDONLY | constants.O_DIRECTORY);

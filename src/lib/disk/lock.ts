@@ -5,7 +5,7 @@ import { type DirectoryLock, type Enqueue, isErrno } from "./disk.ts";
 import { bindOnBun } from "./lock-bun.ts";
 import { lockByFile } from "./lock-file.ts";
 import { createLockedError, findSocketHolder } from "./lock-holder.ts";
-import { lockInside } from "./lock-inside.ts";
+import { isLockedInside, lockInside } from "./lock-inside.ts";
 import { closeServer, listen } from "./lock-socket.ts";
 
 /** Length of a Unix socket's name on Linux, in bytes. */
@@ -33,6 +33,18 @@ export async function lockDirectory(directory: string, enqueue?: Enqueue): Promi
         "TSO_STORAGE",
         `cannot lock ${directory}: locking is supported only on Linux, macOS and Windows, not on ${process.platform}`,
       );
+  }
+}
+
+/** On macOS and Windows, finding out takes the lock for a moment. On Linux, it disturbs nobody. */
+export async function isLocked(directory: string): Promise<boolean> {
+  if (process.platform === "linux") return isLockedInside(directory);
+  try {
+    await (await lockDirectory(directory)).release();
+    return false;
+  } catch (error) {
+    if (error instanceof OracleError && error.code === "TSO_LOCKED") return true;
+    throw error;
   }
 }
 

@@ -24,6 +24,7 @@ import {
   SECTOR,
   type SegmentHeader,
 } from "./frame.ts";
+import { guardStorage } from "./storage-error.ts";
 
 const SEGMENT_NAME = /^wal-([0-9a-f]{16})\.seg$/;
 const UNFINISHED_NAME = /^wal-[0-9a-f]{16}\.tmp$/;
@@ -74,6 +75,12 @@ export async function listSegments(
     );
   }
   return { segments: segments.sort((a, b) => a - b), unfinished };
+}
+
+/** Whether a directory has a journal, whatever other files it has. */
+export async function hasSegments(disk: Disk, directory: string): Promise<boolean> {
+  const names = await guardStorage(directory, () => listIfExists(disk, directory));
+  return names.some((name) => SEGMENT_NAME.test(name));
 }
 
 /** The readable part of a segment. */

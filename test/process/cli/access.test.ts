@@ -27,7 +27,7 @@ function write(name: string, text: string | Uint8Array): string {
 }
 
 function start(access: string): Running {
-  const args = ["--listen", "127.0.0.1:0", "--state-dir", processes.directory()];
+  const args = ["--listen", "127.0.0.1:0", "--state-dir", processes.directory(), "--init"];
   return processes.start([
     ...args,
     "--http-listen",

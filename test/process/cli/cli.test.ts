@@ -620,7 +620,7 @@ describe.concurrent("where options come from", () => {
       "metrics-listen": "127.0.0.1:1",
       "state-dir": directory,
     });
-    const running = processes.start(["--config", config, "--listen", "127.0.0.1:0"]);
+    const running = processes.start(["--config", config, "--listen", "127.0.0.1:0", "--init"]);
     const endpoint = ["--endpoints", await running.serving()];
     expect(await refusalOf(run(["seq", "next", "a", "-n", "3", ...endpoint]))).toMatchObject({
       code: 2,

@@ -237,6 +237,46 @@ test("a node that has lost its disk is reported and not restarted, and two such 
   });
 });
 
+describe("only the first run may found a cluster", () => {
+  const hasPermit = (directory: string) => existsSync(join(directory, "1", "NEW-CLUSTER"));
+
+  test("a used cluster that has lost its nodes' directories needs `tsoracle init`", async () => {
+    const directory = processes.directory();
+    const first = await begin(directory);
+    await first.line(LEADS);
+    await first.running.stop();
+
+    rmSync(join(directory, "1"), { recursive: true });
+    await planCluster(directory, undefined);
+    expect(hasPermit(directory), "next to nodes with data").toBe(false);
+
+    for (const id of ["2", "3"]) rmSync(join(directory, id), { recursive: true });
+    const init = ["init", "--cluster", "--data-dir", join(directory, "1")];
+    const refused = new Cluster(directory);
+    await expect(refused.line(/^three nodes/)).rejects.toThrow(`tsoracle ${init.join(" ")}`);
+    expect(await refused.running.ended).toMatchObject({ code: 2 });
+
+    expect(await run(init)).toMatchObject({ code: 0 });
+    const second = new Cluster(directory);
+    await second.line(LEADS);
+    await second.running.stop();
+  });
+
+  test("a first run that was interrupted before its permit was complete can be repeated", async () => {
+    const directory = processes.directory();
+    mkdirSync(join(directory, "1"));
+    await planCluster(directory, await reservePorts(3));
+    expect(hasPermit(directory)).toBe(true);
+  });
+
+  test("a directory that has lost everything but the data of node 1 is not new", async () => {
+    const directory = processes.directory();
+    mkdirSync(join(directory, "1", "log"), { recursive: true });
+    await expect(planCluster(directory, await reservePorts(3))).rejects.toThrow("no cluster.json");
+    expect(hasPermit(directory)).toBe(false);
+  });
+});
+
 describe("a start is refused with the reason, and changes nothing", () => {
   test("if a port is in use by this cluster or by another program", async () => {
     const ports = (await reservePorts(3)).join(",");

@@ -98,6 +98,7 @@ async function startCluster({ thirdBehindMs = 0 } = {}) {
     const node = await startNode({
       id: at + 1,
       peers,
+      init: true,
       peerListen: addresses[at],
       directory: processes.directory(),
       logger: silentLogger,

@@ -1,11 +1,10 @@
-/** Keys, claims and directories from a script or an environment file that was saved with CRLF. */
-import { existsSync, mkdirSync, writeFileSync } from "node:fs";
+/** Keys and claims from a script or an environment file that was saved with CRLF. */
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { createToken } from "../../../src/server/access/rules.ts";
 import { expectUsageError, runInProcess } from "../../support/in-process.ts";
-import { reservePort } from "../../support/processes/ports.ts";
-import { type Ended, logLines, Processes } from "../../support/processes/server-process.ts";
+import { type Ended, Processes } from "../../support/processes/server-process.ts";
 
 const processes = new Processes();
 afterAll(() => processes.end());
@@ -84,95 +83,5 @@ describe("keys and claims", () => {
 
   test("a user who may not read the plain key gets only the warning", async () => {
     expect(await run(["seq", "next", "invoices\r"], narrow)).toMatchObject(warned("invoices\r"));
-  });
-});
-
-describe("directories", () => {
-  const create = (directory: string) => runInProcess(["init", "--state-dir", directory]);
-  const unused = (): string => join(processes.directory(), "data");
-  let used: string;
-  let exported: string;
-
-  beforeAll(async () => {
-    used = unused();
-    exported = join(processes.directory(), "export");
-    await create(used);
-    await runInProcess(["export", "--data-dir", used, exported]);
-  });
-
-  async function servePaxos(): Promise<string[]> {
-    const peers = ["--peers", `1=127.0.0.1:${await reservePort()}`];
-    const clients = ["--tso-peers", `1=127.0.0.1:${await reservePort()}`];
-    return ["serve", "paxos", "--init", "--node-id", "1", ...peers, ...clients];
-  }
-
-  async function serveApplication(): Promise<string[]> {
-    const index = new URL("../../../dist/app/index.js", import.meta.url);
-    const source = `import { defineApplication } from "${index}";
-      export default defineApplication({ machines: {} });`;
-    return [...(await servePaxos()), "--app", fileOf("app.mjs", source)];
-  }
-
-  const serveFile = async () => ["serve", "file", "--listen", "127.0.0.1:0"];
-  const SERVERS = {
-    "serve file": async () => [...(await serveFile()), "--state-dir"],
-    "serve paxos": async () => [...(await servePaxos()), "--data-dir"],
-    "an application": async () => [...(await serveApplication()), "--data-dir"],
-    "an archive": async () => [
-      ...(await serveApplication()),
-      "--data-dir",
-      unused(),
-      "--archive-dir",
-    ],
-  };
-  const OTHERS = {
-    init: async () => ["init", "--state-dir"],
-    import: async () => ["import", exported, "--data-dir"],
-    cluster: async () => ["cluster", "--data-dir"],
-  };
-
-  test.each(Object.entries({ ...SERVERS, ...OTHERS }))(
-    "%s does not create a second directory",
-    async (_, args) => {
-      const running = processes.start([...(await args()), `${used}\r`]);
-      expectRefusal(await running.ended, `${used}\r`, used);
-      expect(existsSync(`${used}\r`)).toBe(false);
-    },
-  );
-
-  test("the name is also checked in a variable, in a file, and in the middle of a path", async () => {
-    const name = `${used}\n`;
-    const env = { TSORACLE_STATE_DIR: name };
-    expectRefusal(await processes.run(await serveFile(), { env }), name, used);
-    const config = fileOf("config.json", JSON.stringify({ "state-dir": name }));
-    expectRefusal(await processes.run([...(await serveFile()), "--config", config]), name, used);
-    const nested = used.replace(/\/data$/, "\r/data");
-    expectRefusal(await create(nested), nested, used);
-  });
-
-  test.each(Object.entries(SERVERS))("%s starts on a new machine, and warns", async (_, args) => {
-    const running = processes.start([...(await args()), `${unused()}\r`]);
-    await running.serving();
-    await running.logged("name-has-line-break");
-    await running.stop();
-  });
-
-  test("a directory that is in use stays usable beside the plain one", async () => {
-    const plain = unused();
-    const name = `${plain}\r`;
-    expect(await runInProcess(["import", exported, "--data-dir", name])).toMatchObject(
-      warned(name),
-    );
-    await create(plain);
-    const { stderr } = await (await processes.serve(name)).stop();
-    expect(logLines(stderr).map(({ event }) => event)).not.toContain("name-has-line-break");
-  });
-
-  test("an empty directory of either name causes only the warning", async () => {
-    const plain = unused();
-    mkdirSync(plain);
-    expect(await create(`${plain}\r`)).toMatchObject(warned(`${plain}\r`));
-    mkdirSync(`${used}\r\n`);
-    expect(await create(`${used}\r\n`)).toMatchObject(warned(used));
   });
 });

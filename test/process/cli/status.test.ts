@@ -2,6 +2,7 @@
  * `tsoracle status` against a cluster of real nodes, while it is formed, whole, and falling apart.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { permitCluster } from "../../support/first-start.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { type Ended, Processes, type Running } from "../../support/processes/server-process.ts";
 
@@ -28,6 +29,7 @@ beforeAll(async () => {
     [0, 1, 2].map((at) => `${at + 1}=127.0.0.1:${ports[from + at]}`).join(",");
   endpoints = [0, 1, 2].map((at) => `127.0.0.1:${ports[at]}`);
   const root = processes.directory();
+  permitCluster(`${root}/1`);
   commands = endpoints.map((endpoint, at) => [
     ...[
       "serve",

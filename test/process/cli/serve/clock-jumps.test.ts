@@ -96,7 +96,7 @@ test.each([
     const place = await make();
     let next = 0;
     for (const days of starts) {
-      const init = name === "serve paxos" && days === 0 ? ["--init"] : [];
+      const init = name !== "cluster" && days === 0 ? ["--init"] : [];
       const running = await serves(place.start(days, init));
       expect(await ask(place, "seq", "next", "invoices")).toBe(String(next++));
       expect(await physicalMs(place)).toBeGreaterThan(Date.now() + (days - 1) * DAY_MS);

@@ -15,7 +15,7 @@ test("while it reads its options, it starts, closes what it has opened, and exit
   const config = join(directory, "config");
   execFileSync("mkfifo", [config]);
   const args = ["--listen", "127.0.0.1:0", "--state-dir", join(directory, "data")];
-  const server = processes.start([...args, "--config", config]);
+  const server = processes.start([...args, "--config", config, "--init"]);
   const pipe = await open(config, "w"); // once the server reads it
   server.signal("SIGTERM");
   await pipe.write("{}");
@@ -24,7 +24,7 @@ test("while it reads its options, it starts, closes what it has opened, and exit
     code: 0,
     stderr: expect.stringContaining('"event":"shutdown"'),
   });
-  const again = processes.start([...args, "--require-data"]);
+  const again = processes.start(args);
   await again.serving();
   expect(await again.stop()).toMatchObject({ code: 0 });
 });

@@ -90,7 +90,7 @@ describe("without a terminal", () => {
   test("a server survives it before it has read its options", async () => {
     const config = join(processes.directory(), "tsoracle.json");
     execFileSync("mkfifo", [config]);
-    const args = ["--listen", "127.0.0.1:0", "--state-dir", processes.directory()];
+    const args = ["--listen", "127.0.0.1:0", "--state-dir", processes.directory(), "--init"];
     const server = processes.start(["serve", "file", "--config", config, ...args]);
     const pipe = await open(config, "w"); // This waits until the server reads the file.
     server.signal("SIGHUP");
@@ -107,6 +107,7 @@ describe("without a terminal", () => {
       const server = processes.start([
         "--listen",
         "127.0.0.1:0",
+        "--init",
         "--state-dir",
         processes.directory(),
       ]);
@@ -182,7 +183,7 @@ class InTerminal {
 }
 
 describe("with a terminal", () => {
-  const serve = () => ["--listen", "127.0.0.1:0", "--state-dir", processes.directory()];
+  const serve = () => ["--listen", "127.0.0.1:0", "--state-dir", processes.directory(), "--init"];
 
   test("a server closes as on SIGTERM when its terminal is closed", async () => {
     const server = new InTerminal(serve());

@@ -26,7 +26,7 @@ for (const kind of ["postgres", "etcd"] as const) {
     const [plainEndpoint = "", endpoint = ""] = await reserveAddresses(2);
     const serve = ["serve", kind, ...store, `--${kind}-lease`, "60s", "--listen"];
     const expectProgress = trackProgress([plainEndpoint, endpoint]);
-    const plain = processes.start([...serve, plainEndpoint]);
+    const plain = processes.start([...serve, plainEndpoint, "--init"]);
     await plain.leading();
 
     const reusing = processes.start([...serve, endpoint, ...REUSE]);

@@ -1,6 +1,6 @@
 /** A server as its operators meet it: how it ends, what it logs, who it lets in. */
 import { spawn, spawnSync } from "node:child_process";
-import { copyFileSync, existsSync, mkdirSync, symlinkSync } from "node:fs";
+import { copyFileSync, mkdirSync, symlinkSync } from "node:fs";
 import { constants } from "node:os";
 import { join } from "node:path";
 import { connect as connectTls } from "node:tls";
@@ -129,6 +129,7 @@ describe.concurrent("how a server ends", () => {
     const starting = processes.start([
       "--listen",
       "127.0.0.1:0",
+      "--init",
       "--state-dir",
       processes.directory(),
       "--shutdown-grace",
@@ -154,7 +155,7 @@ describe.concurrent("how a server ends", () => {
   test("it keeps running when its stdout is closed", async () => {
     const server = spawn(
       process.execPath,
-      [COMMAND, "--listen", "127.0.0.1:0", "--state-dir", processes.directory()],
+      [COMMAND, "--listen", "127.0.0.1:0", "--state-dir", processes.directory(), "--init"],
       {
         stdio: ["ignore", "pipe", "pipe"],
       },
@@ -181,6 +182,7 @@ describe.concurrent("how a server ends", () => {
         COMMAND,
         "--listen",
         "127.0.0.1:0",
+        "--init",
         "--state-dir",
         processes.directory(),
         "--heartbeat-interval",
@@ -213,16 +215,13 @@ describe.concurrent("one directory, one server", () => {
     const alias = join(processes.directory(), "alias");
     symlinkSync(directory, alias);
     for (const path of [directory, alias]) {
-      for (const args of [["--listen", "127.0.0.1:0"], ["init"]]) {
+      expect(await run(["--listen", "127.0.0.1:0", "--state-dir", path])).toEqual({
+        code: 1,
+        signal: undefined,
+        stdout: "",
         // A server resolves the links in its path.
-        const named = args.includes("init") ? path : directory;
-        expect(await run([...args, "--state-dir", path])).toEqual({
-          code: 1,
-          signal: undefined,
-          stdout: "",
-          stderr: expect.stringMatching(`^error: TSO_LOCKED: ${named} .*\n$`),
-        });
-      }
+        stderr: expect.stringMatching(`^error: TSO_LOCKED: ${directory} .*\n$`),
+      });
     }
     expect(await ask(first, "seq", "next", "a", "-n", "2")).toMatchObject({
       code: 0,
@@ -261,21 +260,19 @@ describe.concurrent("one directory, one server", () => {
     },
   );
 
-  test("an address that is taken ends it with 1, and no directory is created", async () => {
+  test("an address that is taken ends it with 1, and the first start can be repeated", async () => {
     const first = await start();
-    const missing = join(processes.directory(), "new");
+    const directory = join(processes.directory(), "new");
     const reason = `listen EADDRINUSE: address already in use ${first.address}`;
-    for (const directory of [processes.directory(), missing]) {
-      for (const flag of ["--listen", "--http-listen"]) {
-        const args = ["--listen", "127.0.0.1:0", flag, first.address, "--state-dir", directory];
-        const { code, stdout, stderr } = await run([...args, "--log", "error"]);
-        expect({ code, stdout }).toEqual({ code: 1, stdout: "" });
-        expect(stderr).toContain(
-          `error: TSO_INVALID_OPTION: cannot listen on ${first.address}: ${reason}\n`,
-        );
-      }
+    const args = ["--init", "--listen", "127.0.0.1:0", "--state-dir", directory];
+    for (const flag of ["--listen", "--http-listen"]) {
+      const { code, stdout, stderr } = await run([...args, flag, first.address, "--log", "error"]);
+      expect({ code, stdout }).toEqual({ code: 1, stdout: "" });
+      expect(stderr).toContain(
+        `error: TSO_INVALID_OPTION: cannot listen on ${first.address}: ${reason}\n`,
+      );
     }
-    expect(existsSync(missing)).toBe(false);
+    await processes.start(args).serving();
     await first.stop();
   });
 });
@@ -489,6 +486,7 @@ describe.concurrent("TLS", () => {
       ...args,
       "--listen",
       "127.0.0.1:0",
+      "--init",
       "--state-dir",
       processes.directory(),
       "--log",
@@ -504,6 +502,7 @@ describe.concurrent("TLS", () => {
       key("client"),
       "--listen",
       "127.0.0.1:0",
+      "--init",
       "--state-dir",
       processes.directory(),
       "--log",

@@ -164,9 +164,7 @@ describe("wrong usage is refused before anything is touched, with 2 and the reas
     expect(await run([...argsOf(flags), "--log", "error"])).toMatchObject({
       code: 2,
       stdout: "",
-      stderr: expect.stringContaining(
-        "TSO_INVALID_OPTION: node 1 is the only node in the peer list, and its disk belongs to no cluster",
-      ),
+      stderr: expect.stringContaining(`tsoracle init --cluster --data-dir ${flags["data-dir"]}`),
     });
   });
 });
@@ -180,12 +178,16 @@ describe("a cluster of one node", () => {
   const next = (): Promise<Ended> =>
     runInProcess(["seq", "next", "orders", "--endpoint", endpoint, "--timeout", "30s"]);
 
-  test("serves where --tso-peers says, and continues at its second start with the same command line", async () => {
+  test("serves where --tso-peers says, and continues at its second start, unless --init is still set", async () => {
     const first = start(flags, ["--init"]);
     expect(await first.leading()).toBe(endpoint);
     expect(await next()).toMatchObject({ code: 0, stdout: "0\n" });
     expect(await first.stop()).toMatchObject({ code: 0, stdout: `serving on ${endpoint}\n` });
-    const second = start(flags, ["--init"]);
+    expect(await start(flags, ["--init"]).ended).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining("already has data, but --init"),
+    });
+    const second = start(flags);
     expect(await second.leading()).toBe(endpoint);
     expect(await next()).toMatchObject({ code: 0, stdout: "1\n" });
     await second.kill();

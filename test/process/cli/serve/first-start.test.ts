@@ -1,9 +1,9 @@
-/** `serve paxos --require-data`, with and without an application. */
+/** The first start of `serve paxos`, with and without an application. */
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { reservePorts } from "../../../support/processes/ports.ts";
-import { logLines, Processes, type Running } from "../../../support/processes/server-process.ts";
+import { Processes, type Running } from "../../../support/processes/server-process.ts";
 import { isNightly } from "../../../support/seeds.ts";
 
 const APPLICATION = `
@@ -21,7 +21,6 @@ let endpoints: readonly string[];
 beforeEach(async () => {
   cwd = processes.directory();
   writeFileSync(join(cwd, "app.mjs"), APPLICATION);
-  writeFileSync(join(cwd, "required.json"), '{ "require-data": true }');
   const addresses = (await reservePorts(6)).map((port) => `127.0.0.1:${port}`);
   peers = addresses.slice(0, 3);
   endpoints = addresses.slice(3);
@@ -43,12 +42,11 @@ async function ask(...args: readonly string[]): Promise<string> {
 }
 
 const take = () => ask("seq", "next", "orders");
-const eventsOf = (node: Running) => logLines(node.stderr).map(({ event }) => event);
 const killAll = (nodes: readonly Running[]) => Promise.all(nodes.map((node) => node.kill()));
 const awaitLeader = (nodes: readonly Running[]) => Promise.any(nodes.map((node) => node.leading()));
 
 async function expectRefusal(node: Running): Promise<void> {
-  await expect(node.serving()).rejects.toThrow(/has no data, and --require-data/);
+  await expect(node.serving()).rejects.toThrow(/has no data: .*tsoracle init --cluster/);
   expect((await node.ended).code).toBe(2);
 }
 
@@ -66,38 +64,45 @@ describe.each(KINDS)("$name", ({ own }) => {
   const soleFlags = () =>
     own.includes("--app") ? ["--listen", `${endpoints[0]}`] : founderFlags(1, 1);
 
-  test("forms despite the variable, forms nothing on wrong paths, and lets a lost disk join", async () => {
-    const first = IDS.map((id) => member(id, "data", [], { TSORACLE_REQUIRE_DATA: `${id === 1}` }));
+  test("forms after `init` beside waiting nodes, waits on wrong paths, and lets a lost disk join", async () => {
+    const first = IDS.map((id) => member(id, "data", [REQUIRE]));
+    await Promise.all(first.map((node) => node.logged("no-data")));
+    expect(await ask("status")).toContain("tsoracle init --cluster");
+    const init = (...args: readonly string[]) => processes.run(["init", ...args], { cwd });
+    expect(await init("--data-dir", "data-1")).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining("needs --cluster"),
+    });
+    expect(await init("--cluster", "--data-dir", "data-2")).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining("for node 1"),
+    });
+    expect(await init("--cluster", "--data-dir", "data-1")).toMatchObject({ code: 0 });
     await awaitLeader(first);
     expect(await take()).toBe("0\n");
-    await killAll(first);
-    expect(first.map((node) => eventsOf(node).includes("variable-ignored"))).toEqual([
-      true,
-      false,
-      false,
-    ]);
-
-    const wrong = IDS.map((id) => member(id, "wrong", ["--config", "required.json"]));
-    await Promise.all(wrong.map((node) => node.serving()));
-    const status = await ask("status");
-    expect(status).toContain(REQUIRE);
-    expect(status).not.toContain("--init");
-    await killAll(wrong);
-    for (const node of wrong) {
-      expect(eventsOf(node)).toContain("data-required");
-      expect(eventsOf(node)).not.toContain("cluster-forming");
+    for (const kind of [[], ["--cluster"]]) {
+      expect(await init(...kind, "--data-dir", "data-1")).toMatchObject({
+        code: 1,
+        stderr: expect.stringContaining("data-1 already has data"),
+      });
     }
-    // The files that a waiting node leaves behind are not data.
-    await expectRefusal(serve("wrong-1", [...soleFlags(), "--init", REQUIRE]));
+    await killAll(first);
 
-    const empty = member(3, "wrong", [REQUIRE]);
-    await awaitLeader([1, 2].map((id) => member(id, "data", [REQUIRE])));
+    const env = { TSORACLE_REQUIRE_DATA: "true" };
+    const wrong = IDS.map((id) => member(id, "wrong", ["--init"], env));
+    await Promise.all(wrong.map((node) => node.logged("no-data")));
+    await killAll(wrong);
+    // The files that a waiting node leaves behind are not data.
+    await expectRefusal(serve("wrong-1", soleFlags()));
+
+    const empty = member(3, "wrong", []);
+    await awaitLeader([1, 2].map((id) => member(id, "data", [])));
     await empty.logged("disk-replaced");
     expect(await take()).toBe("1\n");
-    expect(await ask("status")).not.toContain(REQUIRE);
+    expect(await ask("status")).not.toContain("tsoracle init");
   });
 
-  test("as a single node, creates nothing even with --init, but completes an interrupted first start", async () => {
+  test("as a single node, creates nothing if --require-data overrides --init, but completes an interrupted first start", async () => {
     const flags = [...soleFlags(), "--init"];
     await expectRefusal(serve("data", [...flags, REQUIRE]));
     expect(existsSync(join(cwd, "data"))).toBe(false);
@@ -106,12 +111,10 @@ describe.each(KINDS)("$name", ({ own }) => {
     const interrupted = await serve("data", [...flags, "--enable-failpoints"], env).ended;
     expect(interrupted.signal, interrupted.stderr).toBe("SIGKILL");
     for (const expected of ["0\n", "1\n"]) {
-      const node = serve("data", [...flags, REQUIRE], { TSORACLE_REQUIRE_DATA: "true" });
+      const node = serve("data", [...flags, REQUIRE]);
       await node.leading();
       expect(await take()).toBe(expected);
       await node.kill();
-      expect(eventsOf(node)).not.toContain("init-left-on");
-      expect(eventsOf(node)).not.toContain("variable-ignored");
     }
   });
 });

@@ -1,6 +1,5 @@
 /** Creates the directory of a single server, for `tsoracle init`. */
-import { OracleError } from "../../lib/base/errors.ts";
-import { formatName } from "../../lib/base/first-start.ts";
+import { createInitialisedError, formatName } from "../../lib/base/first-start.ts";
 import { listIfExists } from "../../lib/disk/disk.ts";
 import { WAITING } from "../../lib/disk/foreign-files.ts";
 import { nodeDisk } from "../../lib/disk/node-disk.ts";
@@ -33,10 +32,4 @@ export async function initDirectory(
     return initFileDirectory({ directory, seedPhysicalMs });
   if (isDefault && seedPhysicalMs === 0 && (await adoptTrial(directory))) return;
   throw createInitialisedError(name);
-}
-
-/** Refuses `tsoracle init`. @param advice a further sentence, without its full stop */
-function createInitialisedError(location: string, advice?: string): OracleError {
-  const sentences = [`${location} already has data, and needs no \`tsoracle init\``, advice ?? []];
-  return new OracleError("TSO_WRONG_FORMAT", `${sentences.flat().join(". ")}. Nothing was changed`);
 }

@@ -1,5 +1,6 @@
 /** Creates the state of a new oracle in etcd or PostgreSQL, for `tsoracle init`. */
 import { OracleError } from "../../lib/base/errors.ts";
+import { createInitialisedError } from "../../lib/base/first-start.ts";
 import { formatName } from "../../lib/base/first-start.ts";
 import type { OracleChange } from "../../oracle/rules/state.ts";
 import { type StoreLocation, withStore } from "./store.ts";
@@ -10,10 +11,14 @@ export async function initStore(location: StoreLocation, highWater: number): Pro
   const created = await withStore(location, (store) => store.create(changes));
   if (created === "created") return;
   const name = formatName(location.name);
-  throw new OracleError(
-    "TSO_WRONG_FORMAT",
-    created === "importing"
-      ? `an import into ${name} is in progress or was interrupted: let it finish, or run it again. Nothing was changed`
-      : `${name} already has data, and \`tsoracle init\` is only for a new oracle. If its servers do not serve, run \`tsoracle doctor\` with the same options. Nothing was changed`,
+  if (created === "importing") {
+    throw new OracleError(
+      "TSO_WRONG_FORMAT",
+      `an import into ${name} is in progress or was interrupted: let it finish, or run it again. Nothing was changed`,
+    );
+  }
+  throw createInitialisedError(
+    name,
+    "If its servers do not serve, run `tsoracle doctor` with the same options",
   );
 }

@@ -94,7 +94,7 @@ describe("the wrong kind of init is named", () => {
     stdout: "",
     stderr: expect.stringMatching(`error: .*${parts.join(".*")}`),
   });
-  const USED = "data already has data, and needs no `tsoracle init`";
+  const USED = "data already has data, and `tsoracle init` is only for a new oracle";
 
   test("in a single server's directory, before and after its first start", async () => {
     await init("--data-dir data");

@@ -56,7 +56,7 @@ describe.skipIf(isMissing("curl"))("the curl commands", () => {
     const access = JSON.stringify({ reader: { tokens, timestamps: true } });
     writeFileSync(join(directory, "access.json"), access);
     const run = await serve(
-      "--http-listen 127.0.0.1:8551 --tls-cert server.pem --tls-key server.key --access access.json",
+      "--init --http-listen 127.0.0.1:8551 --tls-cert server.pem --tls-key server.key --access access.json",
       directory,
     );
     const { script = "" } = findCommands(PAGE).find((each) => each.script.includes("https:")) ?? {};

@@ -3,7 +3,7 @@ import { invalidOption, OracleError } from "../lib/base/errors.ts";
 import { formatName } from "../lib/base/first-start.ts";
 import { nodeDisk } from "../lib/disk/node-disk.ts";
 import { guardStorage } from "../lib/disk/storage-error.ts";
-import { isLogDirectory } from "../paxos/storage/directory.ts";
+import { checkFinished, isLogDirectory } from "../paxos/storage/directory.ts";
 import { FoundingPermit } from "../paxos/storage/founding-permit.ts";
 import { withStoppedLog } from "../paxos/storage/offline/stopped-log.ts";
 import { checkNewDirectory } from "./new-directory.ts";
@@ -17,6 +17,7 @@ import { checkNewDirectory } from "./new-directory.ts";
 export async function initCluster(directory: string): Promise<void> {
   const permit = new FoundingPermit(nodeDisk, directory);
   const name = formatName(directory);
+  await guardStorage(directory, () => checkFinished(nodeDisk, directory));
   if (await guardStorage(directory, () => isLogDirectory(nodeDisk, directory))) {
     const announced = await permit.readAnnouncement();
     if (announced.status !== "needs-permit") {

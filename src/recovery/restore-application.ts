@@ -1,12 +1,13 @@
 /** Turns the backup of an application into the directory of a new cluster's only node. */
 import { isDrill } from "../lib/base/drills.ts";
-import type { Disk } from "../lib/disk/disk.ts";
+import type { ReplacingDisk } from "../lib/disk/disk.ts";
 import { nodeDisk } from "../lib/disk/node-disk.ts";
 import { guardStorage } from "../lib/disk/storage-error.ts";
 import { listOriginRows, type OriginRow } from "../machine/origins.ts";
 import { OracleTables } from "../oracle/rules/state.ts";
 import { ALONE } from "../paxos/forming/member-list.ts";
 import { buildDirectory, completeDirectory } from "../paxos/storage/offline/new-directory.ts";
+import { clearUnformed } from "../paxos/storage/offline/unformed-directory.ts";
 import type { ApplicationState } from "./backup-file.ts";
 import { createClusterId, firstNode, storePredecessors } from "./first-node.ts";
 import { addOrigin, describeLastCommand } from "./new-origin.ts";
@@ -21,7 +22,8 @@ export interface ApplicationBackup {
 }
 
 /**
- * No node starts on the directory until it is complete, and an interrupted run can be repeated.
+ * No node starts on the directory until it is complete, and an interrupted run can be repeated. The
+ * files of a stopped node without data are replaced.
  * @param backup its `tables` are raised
  * @throws OracleError TSO_WRONG_FORMAT if the directory contains other data; TSO_LOCKED;
  * TSO_STORAGE. ExitError if a sequence cannot be raised as requested.
@@ -30,7 +32,7 @@ export async function restoreApplication(
   directory: string,
   backup: ApplicationBackup,
   since: GrantedSince,
-  { disk, nowMs }: { disk: Disk; nowMs: number } = { disk: nodeDisk, nowMs: Date.now() },
+  { disk, nowMs }: { disk: ReplacingDisk; nowMs: number } = { disk: nodeDisk, nowMs: Date.now() },
 ): Promise<Restored> {
   const { tables, application, archived } = backup;
   const { drill = false } = since;
@@ -62,6 +64,7 @@ export async function restoreApplication(
   await guardStorage(directory, () => disk.makeDirectory(directory));
   const lock = await disk.lock(directory);
   try {
+    await clearUnformed(disk, directory);
     await buildDirectory(disk, directory, {
       command: "restoreBackup, or tsoracle import",
       ...firstNode(node, tables, machines),

@@ -17,6 +17,7 @@ import {
   describePosition,
   describeUnreplayed,
   readStoppedState,
+  refuseEmptyDirectory,
 } from "../../recovery/state/stopped-node.ts";
 import { Progress, stderrReporter } from "../io/progress.ts";
 import { describeUnusable } from "./snapshot-report.ts";
@@ -98,7 +99,7 @@ async function inspectStoppedNode(
         log === undefined
           ? "none yet"
           : `entries ${log.from} to ${log.through}, decided through ${log.decidedThrough}`,
-      ...state?.lines,
+      ...(state?.lines ?? { state: "no data: this node has not entered a cluster" }),
       ...(ballots === undefined
         ? {}
         : { promised: `${ballots.promised}, accepted ${ballots.accepted}` }),
@@ -162,6 +163,7 @@ async function inspectState(stopped: StoppedLog): Promise<Pick<Inspection, "repo
 }
 
 async function inspectSingleNode(directory: string): Promise<Inspection> {
+  await refuseEmptyDirectory(directory);
   const report = await inspectFileDirectory({ directory });
   const { epoch, highWater, sequences, leases, ...files } = report;
   return {

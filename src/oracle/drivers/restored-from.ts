@@ -3,6 +3,7 @@
  * cluster which takes over that directory can stop their nodes (rule M10). Each record is the name
  * of an empty file, which a crash cannot leave half written.
  */
+import { join } from "node:path";
 import { createMarker, type Disk, listIfExists } from "../../lib/disk/disk.ts";
 import { RESTORE_REFUSED } from "../../lib/disk/refused-restore.ts";
 import { guardStorage } from "../../lib/disk/storage-error.ts";
@@ -15,7 +16,18 @@ export async function listRestoreMarkers(
   directory: string,
 ): Promise<readonly string[]> {
   const names = await guardStorage(directory, () => listIfExists(disk, directory));
-  return names.filter((name) => MARKER.test(name) || name === RESTORE_REFUSED);
+  return names.filter(isRestoreMarker);
+}
+
+export function isRestoreMarker(name: string): boolean {
+  return MARKER.test(name) || name === RESTORE_REFUSED;
+}
+
+/** Removes the records of an import that wrote no state. The caller must hold the directory lock. */
+export async function forgetRestores(disk: Disk, directory: string): Promise<void> {
+  for (const name of await disk.list(directory)) {
+    if (MARKER.test(name)) await disk.remove(join(directory, name));
+  }
 }
 
 /** Returns the IDs of the clusters that the directory was restored from. */

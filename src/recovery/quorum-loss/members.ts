@@ -25,7 +25,9 @@ export async function readLostCluster(
   { node, founding, image, engine }: StoppedLog,
 ): Promise<LostCluster> {
   if (founding.type !== "formed" || image === undefined) {
-    throw usageError(`${dataDir} does not belong to a cluster yet, so there is nothing to recover`);
+    throw usageError(
+      `${dataDir} has no data, so there is nothing to recover: its node does not belong to a cluster yet. Check the path and the volume, recover another node, or restore a backup (docs/operations/recovery.md)`,
+    );
   }
   const { configuration, promised } = image;
   const { clusterId } = founding.charter;

@@ -10,7 +10,11 @@ import { silentLogger } from "../../../src/lib/base/logger.ts";
 import { createPrng } from "../../../src/lib/base/prng.ts";
 import type { Disk } from "../../../src/lib/disk/disk.ts";
 import type { ConsensusDriver } from "../../../src/oracle/driver.ts";
-import { fileDriver, importIntoFileDirectory } from "../../../src/oracle/drivers/file.ts";
+import {
+  fileDriver,
+  importIntoFileDirectory,
+  initFileDirectory,
+} from "../../../src/oracle/drivers/file.ts";
 import { MOVED_TO, readMove } from "../../../src/oracle/drivers/moved.ts";
 import { markRestored } from "../../../src/oracle/drivers/restored-from.ts";
 import { resolveLimits } from "../../../src/oracle/rules/limits.ts";
@@ -42,7 +46,7 @@ const move = (disk: FaultyDisk): Promise<void> =>
 /** What the single node has on disk, after a restore and a run of three processes. */
 async function singleNode(): Promise<FaultyDisk> {
   const disk = new FaultyDisk();
-  await disk.makeDirectory(OLD);
+  await initFileDirectory({ directory: OLD, disk });
   await markRestored(disk, OLD, RESTORED_FROM);
   for (const steps of drawRun({ seed: SEED, commands: 60, processes: 3, limits: LIMITS })
     .processes) {
@@ -167,7 +171,10 @@ describe.each<[string, Partial<MoveOptions>]>([
   ["already contains a node's data", { membership: { ...MEMBERSHIP, dataDir: "/used" } }],
 ])("restored data whose move fails with '%s'", (message, mistake) => {
   const attempt = async (disk: FaultyDisk, running: readonly string[]) => {
-    await (await openWal({ directory: "/used", node, disk })).close();
+    const used = await openWal({ directory: "/used", node, disk });
+    const founders = [{ id: node, storageId: used.storageId, address }];
+    await used.found({ type: "formed", charter: { clusterId: RESTORED_FROM, founders } });
+    await used.close();
     const options = { from: OLD, membership: MEMBERSHIP, logger: silentLogger, disk };
     await moveFrom({ ...options, engine: "wal", findOldNodes: async () => running, ...mistake });
   };

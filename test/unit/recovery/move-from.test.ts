@@ -83,8 +83,8 @@ test("refuses a directory that is in use or damaged", async () => {
   const driver = await fileDriver({ directory: "/old", disk });
   await expectRefused(disk, "/old is in use");
   await driver.close();
-  disk.bytesOf("/old/wal-0000000000000001.seg").fill(1, 520, 530);
-  await expectRefused(disk, "/old/wal-0000000000000001.seg at byte 512");
+  disk.bytesOf("/old/wal-0000000000000002.seg").fill(1, 520, 530);
+  await expectRefused(disk, "/old/wal-0000000000000002.seg at byte 512");
 });
 
 test("refuses flags that do not describe a one-node cluster in a new directory", async () => {
@@ -97,7 +97,7 @@ test("refuses flags that do not describe a one-node cluster in a new directory",
   await disk.makeDirectory("/new");
   await write(disk, "/new/notes.txt");
   await expectRefused(disk, "/new/notes.txt does not belong in a node's data directory");
-  await (await fileDriver({ directory: "/old", disk, create: false })).close();
+  await (await fileDriver({ directory: "/old", disk })).close();
 });
 
 test("refuses a directory that has the data of another cluster", async () => {
@@ -107,7 +107,7 @@ test("refuses a directory that has the data of another cluster", async () => {
   await move(disk, { from: "/other" });
   await expectRefused(disk, refusal("/old"));
   await expectRefused(disk, refusal("/missing"), { from: "/missing" });
-  await (await fileDriver({ directory: "/old", disk, create: false })).close();
+  await (await fileDriver({ directory: "/old", disk })).close();
   expect(await sequencesIn(disk, "/new")).toEqual(["/other"]);
 });
 
@@ -153,7 +153,7 @@ test("a disk without room for a node changes nothing for the single one", async 
     if (name === "write" && path.startsWith("/new/log")) throw systemError("ENOSPC", path);
   };
   await expectRefused(disk, "ENOSPC");
-  await (await fileDriver({ directory: "/old", disk, create: false })).close();
+  await (await fileDriver({ directory: "/old", disk })).close();
   disk.before = undefined;
   await move(disk);
 });
@@ -194,6 +194,6 @@ test("later starts ignore the old directory, also when it was deleted", async ()
   await move(disk, { nodes: 3, join: {} });
   for (const name of await disk.list("/old")) await disk.remove(`/old/${name}`);
   await move(disk);
-  await (await fileDriver({ directory: "/old", disk })).close();
+  await initFileDirectory({ directory: "/old", disk });
   await expectRefused(disk, "--data-dir /new already contains a node's data");
 });

@@ -6,16 +6,14 @@
 import { type Epoch, leadershipAfterLoss } from "../../../lib/base/epoch.ts";
 import { OracleError } from "../../../lib/base/errors.ts";
 import { slot } from "../../../lib/base/ids.ts";
+import { invariant } from "../../../lib/base/invariant.ts";
 import { type Ballot, epochOf } from "../../core/model/ballot.ts";
 import { isVoter, votersOf } from "../../core/model/configuration.ts";
 import { createEntry, type Entry } from "../../core/model/entry.ts";
 import type { LogStorage } from "../log-storage.ts";
 
-/** The number of entries per write. */
-const BATCH = 64;
-
 /**
- * The append is not atomic: a crash may leave only a prefix of the commands.
+ * All commands are in one write, because a node would serve with a part of them.
  * @param storage a storage that has just been opened
  * @param nowMs the wall clock time, from which the new ballot is derived
  * @param commandsOf called with the epoch of the new entries. Nothing is written if it throws.
@@ -50,22 +48,19 @@ export async function appendAsLoneVoter(
   };
   add("start", new Uint8Array());
   for (const command of commandsOf(epochOf(origin))) add("app", command);
-  for (let seq = 1; ; seq++) {
-    const batch = entries.slice((seq - 1) * BATCH, seq * BATCH);
-    const end = batch.at(-1);
-    if (end === undefined) return;
-    await storage.write({
-      seq,
-      image: {
-        ...image,
-        promised: origin,
-        accepted: origin,
-        decidedThrough: end.slot,
-        last: end.slot,
-        lastOrigin: origin,
-        lastChain: end.chain,
-      },
-      ops: [{ type: "append", entries: batch }],
-    });
-  }
+  const end = entries.at(-1);
+  invariant(end !== undefined, "a ballot has a first entry");
+  await storage.write({
+    seq: 1,
+    image: {
+      ...image,
+      promised: origin,
+      accepted: origin,
+      decidedThrough: end.slot,
+      last: end.slot,
+      lastOrigin: origin,
+      lastChain: end.chain,
+    },
+    ops: [{ type: "append", entries }],
+  });
 }

@@ -15,6 +15,7 @@ import {
   type ReplacingDisk,
   removeIfExists,
 } from "../../../lib/disk/disk.ts";
+import { INCOMPLETE, readIncompletion } from "../../../lib/disk/incomplete.ts";
 import { createJournal } from "../../../lib/disk/journal.ts";
 import type { Journal } from "../../../lib/disk/journal-writer.ts";
 import { guardStorage } from "../../../lib/disk/storage-error.ts";
@@ -24,9 +25,9 @@ import type { Image, PersistOp } from "../../core/model/image.ts";
 import type { Charter } from "../../forming/charter.ts";
 import {
   checkLogDirectory,
-  INCOMPLETE,
   isLogDirectory,
   type LogDirectory,
+  refuseForeignFiles,
   resolveLayout,
   writeEngine,
 } from "../directory.ts";
@@ -88,9 +89,11 @@ export async function buildDirectory(
       throw new OracleError("TSO_WRONG_FORMAT", `${directory} already holds the data of a node`);
     }
     const parts = resolveLayout(directory);
-    const mark = `This directory is not complete. Run again: ${command}\n`;
-    if (await isMarked(disk, directory, mark)) await deleteFiles(disk, parts);
-    else await markIncomplete(disk, directory, mark);
+    await claimDirectory(
+      disk,
+      directory,
+      `This directory is not complete. Run again: ${command}\n`,
+    );
     await writeSnapshots(disk, parts, content);
     const journal = await writeLog(disk, parts, content);
     try {
@@ -151,25 +154,31 @@ async function deleteFiles(disk: Disk, { log, snapshots }: LogDirectory): Promis
 }
 
 /**
- * Whether the same command was already started on this directory.
- * @throws OracleError TSO_WRONG_FORMAT if another command was. That command may have sealed its
- * source since, in which case its files here are the only usable copy.
+ * Stores `mark` in `INCOMPLETE`, or deletes the files of an earlier run that has stored it.
+ * @throws OracleError TSO_WRONG_FORMAT if another command was started here. That command may have
+ * sealed its source since, in which case its files here are the only usable copy.
  */
-async function isMarked(disk: Disk, directory: string, mark: string): Promise<boolean> {
-  if (!(await isIncomplete(disk, directory))) {
-    await checkLogDirectory(disk, directory, "wal"); // refuses other files
-    return false;
+async function claimDirectory(disk: Disk, directory: string, mark: string): Promise<void> {
+  const path = join(directory, INCOMPLETE);
+  const names = await listIfExists(disk, directory);
+  const found = await readIncompletion(disk, directory, names);
+  if (found.status === "building") {
+    if (found.line !== mark) {
+      throw new OracleError("TSO_WRONG_FORMAT", `${path}: ${found.line.trim()}`);
+    }
+    await disk.syncDirectory(directory); // an interrupted run may not have synced it
+    return deleteFiles(disk, resolveLayout(directory));
   }
-  await disk.syncDirectory(directory); // an interrupted run may not have synced it
-  const found = new TextDecoder().decode(await disk.read(join(directory, INCOMPLETE)));
-  if (found === mark) return true;
-  if (!found.endsWith("\n")) return false; // a torn marker means that nothing else was written
-  throw new OracleError("TSO_WRONG_FORMAT", `${join(directory, INCOMPLETE)}: ${found.trim()}`);
-}
-
-async function markIncomplete(disk: Disk, directory: string, mark: string): Promise<void> {
-  await removeIfExists(disk, join(directory, INCOMPLETE));
-  const file = await disk.create(join(directory, INCOMPLETE));
+  if (found.status === "absent") await checkLogDirectory(disk, directory, "wal");
+  else
+    refuseForeignFiles(
+      directory,
+      names.filter((name) => name !== INCOMPLETE),
+    );
+  // An empty file is kept, so that a reserved directory is marked at every moment.
+  const isEmpty = found.status === "reserved" && !found.isTorn;
+  if (!isEmpty) await removeIfExists(disk, path);
+  const file = await (isEmpty ? disk.open(path) : disk.create(path));
   try {
     await file.write(encodeUtf8(mark), 0);
     await file.datasync();

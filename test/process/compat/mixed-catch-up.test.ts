@@ -47,6 +47,7 @@ test.each(
   const directories = peers.map(() => processes.directory());
   const running = new Map<number, present.PaxosNode>();
   const toLose = new Set<string>();
+  const applied: string[] = [];
   const start = async (id: number) => {
     const build = each.builds[id - 1] ?? present;
     const machine = new ListMachine();
@@ -57,6 +58,7 @@ test.each(
       transport,
       machine,
       peers,
+      init: id === 1 && applied.length === 0,
       core: each.core,
     });
     onTestFinished(() => node.close());
@@ -71,7 +73,6 @@ test.each(
     until("a node leads", () =>
       [...running.values()].find((node) => node.status().role === "leader"),
     );
-  const applied: string[] = [];
   const apply = async (count: number) => {
     for (const end = applied.length + count; applied.length < end; ) {
       const text = `command ${applied.length}`;

@@ -98,7 +98,7 @@ test("a single server is restored from a backup, above what it granted later", a
     /\ninvoices\t0\t17\norders\t0\t13\nnew\t3\t14\n$/,
   );
 
-  const fresh = await processes.serve(directory, ["--require-data"]);
+  const fresh = await processes.serve(directory);
   expect([await next(fresh, "invoices"), await next(fresh, "orders")]).toEqual(["17", "13"]);
   expect(await next(fresh, "new")).toBe("14");
   const { stdout: first } = await run("ts", "--endpoints", fresh.address);
@@ -120,7 +120,7 @@ test("a state that is rebuilt as the manual says continues above the records, de
     expect(ended, command).toMatchObject({ code: 0 });
   }
 
-  const server = await processes.serve(join(cwd, "restored"), ["--require-data"]);
+  const server = await processes.serve(join(cwd, "restored"));
   const endpoints = ["--endpoints", server.address];
   const lowered = await run("seq", "init", "invoices", "--first", "1", ...endpoints);
   expect(lowered.code).toBe(3);

@@ -34,7 +34,7 @@ afterEach(() => {
 
 const SERVERS = {
   async server(directory: string, listen: string) {
-    const driver = await fileDriver({ directory });
+    const driver = await fileDriver({ directory, create: !existsSync(directory) });
     const server = await OracleServer.start({ driver, logger, listen });
     return { close: () => server.close().then(() => driver.close()) };
   },

@@ -78,15 +78,15 @@ describe.concurrent("init", () => {
       stdout: `created ${directory}: its timestamps start above ${seed} ms since 1970\n`,
       stderr: "",
     });
-    const server = await processes.serve(directory, ["--require-data"]);
+    const server = await processes.serve(directory);
     expect(Number((await timestampFrom(server.address)) >> 18n)).toBeGreaterThan(seed);
     expect(await server.stop()).toMatchObject({ code: 0 });
   });
 
-  test("without a seed, creates a directory that --require-data accepts", async () => {
+  test("without a seed, creates a directory on which a server starts", async () => {
     const directory = processes.directory();
     expect(await run(["init", "--state-dir", directory])).toMatchObject({ code: 0 });
-    const server = await processes.serve(directory, ["--require-data"]);
+    const server = await processes.serve(directory);
     await server.stop();
   });
 
@@ -119,13 +119,13 @@ describe.concurrent("init", () => {
   });
 });
 
-describe.concurrent("--require-data", () => {
+describe.concurrent("a first start", () => {
   test("refuses a directory that is missing or empty, and makes nothing", async () => {
     const missing = join(processes.directory(), "not-mounted");
     const empty = processes.directory();
     for (const directory of [missing, empty]) {
-      expect(await refusalOf(serve(directory, "--require-data"))).toEqual({
-        code: 1,
+      expect(await refusalOf(serve(directory))).toEqual({
+        code: 2,
         reason: expect.stringMatching(`^TSO_WRONG_FORMAT: ${directory} .*tsoracle init`),
       });
     }
@@ -133,7 +133,7 @@ describe.concurrent("--require-data", () => {
     expect(readdirSync(empty)).toEqual([]);
   });
 
-  test("without the flag, a missing directory is created and reported", async () => {
+  test("with --init, a missing directory is created and reported", async () => {
     const directory = join(processes.directory(), "new");
     const server = await processes.serve(directory);
     expect(await server.logged("data-created")).toMatchObject({
@@ -142,10 +142,10 @@ describe.concurrent("--require-data", () => {
     await server.stop();
   });
 
-  test("TSORACLE_REQUIRE_DATA=false does not require data", async () => {
+  test("TSORACLE_REQUIRE_DATA=false does not override --init", async () => {
     const options = { env: { TSORACLE_REQUIRE_DATA: "false" } };
     const server = processes.start(
-      ["--listen", "127.0.0.1:0", "--state-dir", processes.directory()],
+      ["--listen", "127.0.0.1:0", "--state-dir", processes.directory(), "--init"],
       options,
     );
     await server.serving();

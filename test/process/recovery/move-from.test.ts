@@ -53,7 +53,7 @@ function connect(endpoint: string): OracleClient {
 
 test("clients continue at the same address: no gap, no duplicate, higher timestamps and epochs", async () => {
   const { old, endpoint, single, node } = await places();
-  const first = processes.start([...single, "--max-seq-keys", "2"]);
+  const first = processes.start([...single, "--init", "--max-seq-keys", "2"]);
   await first.serving();
   const client = connect(endpoint);
   await client.getSeq("other");
@@ -123,7 +123,7 @@ test.each([
 
 test("a directory that is in use is refused, and its server keeps serving", async () => {
   const { old, endpoint, single, node } = await places();
-  await processes.start(single).serving();
+  await processes.start([...single, "--init"]).serving();
   expect(await processes.run(node)).toMatchObject({
     code: 1,
     stderr: expect.stringContaining(`${old} is in use by another process`),

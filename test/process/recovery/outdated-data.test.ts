@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { defineMachine, startNode, table } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/lib/base/logger.ts";
+import { permitCluster } from "../../support/first-start.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { findCommands, readFile } from "../../support/manual.ts";
 import { Processes } from "../../support/processes/server-process.ts";
@@ -27,7 +28,6 @@ const start = (data: string, hasArchive = true) =>
     archive: hasArchive ? { directory: join(cwd, "archive") } : undefined,
     machines: { shop },
     oracle: { listen: "127.0.0.1:0" },
-    init: true,
     deadlineMs: 60_000,
     logger: silentLogger,
   });
@@ -42,6 +42,7 @@ async function buy(data: string, id: string) {
 
 beforeEach(async () => {
   cwd = processes.directory();
+  permitCluster(join(cwd, "data"));
   {
     await using node = await start("data", false);
     await node.backup(join(cwd, "first-backup"));

@@ -148,7 +148,7 @@ for (const [kind, start] of [
 
     test("a store stays blocked through every mistake, and a waiting server then resumes", async () => {
       const { run, serve, list, blocked } = open("lost");
-      const first = await serve();
+      const first = await serve("--init");
       const before = await withClient(first, async (client) => {
         await client.getSeq("invoices", 5);
         await client.getSeq("orders", 2);
@@ -162,7 +162,7 @@ for (const [kind, start] of [
       const lostAtMs = Date.now();
       const reason = await until("the store is blocked", blocked, 100);
       expect((await first.ended).code).toBe(1);
-      const waiting = await serve("--require-data");
+      const waiting = await serve();
 
       const shown = await run("recover");
       expect(shown.code).toBe(2);
@@ -252,13 +252,13 @@ for (const [kind, start] of [
       expect(await list()).toBe("a\t39\t100\nb\t6\t27\n");
 
       expect((await run("doctor")).code).toBe(0);
-      const server = await serve("--require-data");
+      const server = await serve();
       expect((await withClient(server, (client) => client.getSeq("a", 1))).start).toBe(100n);
     });
 
-    test("--require-data refuses an empty location, and leaves it empty", async () => {
+    test("a start refuses an empty location, and leaves it empty", async () => {
       const { run, serve } = open("empty");
-      await expect(serve("--require-data")).rejects.toThrow(/error: .*no data/);
+      await expect(serve()).rejects.toThrow(/error: .*no data/);
       expect(await run("doctor")).toMatchObject({
         code: 1,
         stderr: expect.stringContaining("has no oracle state"),

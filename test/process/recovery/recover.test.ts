@@ -5,6 +5,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { OracleClient } from "../../../src/client/index.ts";
 import { readOracle } from "../../../src/recovery/state/stopped-node.ts";
 import { copyDirectory } from "../../support/disk/copy-directory.ts";
+import { permitCluster } from "../../support/first-start.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { type Ended, Processes, type Running } from "../../support/processes/server-process.ts";
@@ -67,6 +68,7 @@ beforeAll(async () => {
   lists = [addresses.slice(3), endpoints].map((each) =>
     each.map((address, index) => `${index + 1}=${address}`).join(","),
   );
+  permitCluster(dataDir(1));
   const nodes = [1, 2, 3].map((node) => start(node));
   await Promise.any(nodes.map((node) => node.serving()));
   const client = OracleClient.connect(endpoints);
@@ -151,7 +153,7 @@ describe("wrong input changes nothing", () => {
     expect(await recover(join(directory, "none"), "--skip", "1")).toMatchObject({ code: 2 });
     expect(await recover(directory, "--skip", "1")).toMatchObject({
       code: 1,
-      stderr: expect.stringContaining(`${directory} is not the data directory of a cluster node`),
+      stderr: expect.stringContaining(`${directory} has no data`),
     });
     const server = await processes.serve(join(directory, "single"));
     await server.stop();

@@ -3,6 +3,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import { fileDriver, OracleClient, OracleServer } from "../../../src/index.ts";
+import { isEmpty } from "../../support/first-start.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { reservePort } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";
@@ -11,7 +12,7 @@ const processes = new Processes();
 afterAll(() => processes.end());
 
 async function serve(directory: string, listen: string): Promise<() => Promise<void>> {
-  const driver = await fileDriver({ directory });
+  const driver = await fileDriver({ directory, create: isEmpty(directory) });
   const server = await OracleServer.start({ driver, listen });
   const stop = async (): Promise<void> => {
     await server.close({ graceMs: 0 });

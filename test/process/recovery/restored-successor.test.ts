@@ -16,6 +16,7 @@ import { isDrill } from "../../../src/lib/base/drills.ts";
 import { silentLogger } from "../../../src/lib/base/logger.ts";
 import { PEER_TRANSPORTS } from "../../../src/paxos/transport/implementations.ts";
 import { isPortOpen } from "../../../src/paxos/transport/outside.ts";
+import { permitCluster } from "../../support/first-start.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";
@@ -56,6 +57,7 @@ async function prepare(peerPort: Pick<NodeOptions, "peerTls" | "peerTransport"> 
     return node;
   };
   const warn = (fields: Readonly<Record<string, unknown>>) => void faults.push(fields["fault"]);
+  permitCluster(at("1"));
   const [lost, old] = await Promise.all([
     start("1", { id: 1, peers }),
     start("2", { id: 2, peers, logger: { ...silentLogger, warn } }),

@@ -5,6 +5,7 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { copyDirectory } from "../../support/disk/copy-directory.ts";
+import { permitCluster } from "../../support/first-start.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { type Ended, Processes, type Running } from "../../support/processes/server-process.ts";
 import { isNightly } from "../../support/seeds.ts";
@@ -27,7 +28,9 @@ class Nodes {
   }
 
   static async of(count: number): Promise<Nodes> {
-    return new Nodes(await reservePorts(2 * count));
+    const nodes = new Nodes(await reservePorts(2 * count));
+    permitCluster(nodes.dataDir(1));
+    return nodes;
   }
 
   get peers(): string {
@@ -88,7 +91,7 @@ test("a node whose machine no longer has its address is told what to do", async 
   const nodes = await Nodes.of(1);
   const own = nodes.addresses[0] ?? "";
   nodes.addresses = ["192.0.2.1:7001"]; // for documentation: no machine has it
-  const first = nodes.start(1, nodes.peers, ["--init", "--peer-listen", own]);
+  const first = nodes.start(1, nodes.peers, ["--peer-listen", own]);
   expect(await nodes.next()).toBe("0");
   await first.stop();
   expect(await nodes.start(1, nodes.peers, ["--allow-insecure-peer"]).ended).toMatchObject({
@@ -186,7 +189,7 @@ test("with TLS between the nodes, a copy of a node is recognised with a certific
     ...["--peer-tls-ca", locatePem("nodes/authority.pem")],
   ];
   const nodes = await Nodes.of(1);
-  const running = nodes.start(1, nodes.peers, ["--init", ...tls]);
+  const running = nodes.start(1, nodes.peers, tls);
   await running.leading();
   const copy = join(nodes.directory, "copy");
   copyDirectory(nodes.dataDir(1), copy);
@@ -204,7 +207,7 @@ test.runIf(isNightly)(
   "a node on RocksDB also moves, and damage from a bad sector is detected and rewritten",
   async () => {
     const nodes = await Nodes.of(1);
-    const rocks = ["--storage", "rocksdb", "--init"];
+    const rocks = ["--storage", "rocksdb"];
     const first = nodes.start(1, nodes.peers, rocks);
     expect(await nodes.next()).toBe("0");
     await first.stop();

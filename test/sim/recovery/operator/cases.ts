@@ -107,6 +107,12 @@ export const SEQUENCES: readonly Procedure[] = [
     steps: [...retire(1), ...RESTORE_ON_1],
   },
   {
+    ...DISASTER,
+    name: "supervisors restart all nodes on empty disks, and the move replaces a waiting node",
+    incident: [step("wipe", FOUNDERS)],
+    steps: [step("stop", [1]), ...RESTORE_ON_1, step("set voters", FOUNDERS)],
+  },
+  {
     ...ROUTINE,
     name: "one lost machine is restored instead of replaced",
     steps: [...retire(1), ...RESTORE_ON_1],
@@ -268,7 +274,7 @@ function* startOldNodes(steps: readonly Step[]): Iterable<Slip> {
       const insert = (settings: Settings) =>
         steps.toSpliced(at + 1, 0, attempt(step("start", on, settings)));
       yield [`start old ${on} after ${label(each)}`, insert({ path: "old" })];
-      // Nodes on empty directories can form a cluster only if all founders take part.
+      // Nodes on empty directories could form a cluster only if all founders took part.
       if (on.length === retired.length) yield [`start ${on} after ${label(each)}`, insert({})];
     }
   }

@@ -20,7 +20,7 @@ const NAMES = [...SEQUENCES, ...SINGLE_SLIPS].map(({ name }) => name);
 describe("a procedure without a slip succeeds", () => {
   for (const procedure of PROCEDURES) {
     test(procedure.name, async () => {
-      expect(await findOutcomes(procedure)).toEqual(["ok", "ok"]);
+      expect(await findOutcome(procedure)).toBe("ok");
     });
   }
 });
@@ -30,7 +30,7 @@ describe("a slip has its stored outcome (UPDATE=1 rewrites them)", () => {
   for (const procedure of [...SEQUENCES, ...slips]) {
     const { name } = procedure;
     test(name, async () => {
-      const found = await findOutcomes(procedure);
+      const found = await findOutcome(procedure);
       if (isUpdate) writeOutcomes(NAMES, readOutcomes().set(name, found));
       expect(found).toEqual(readOutcomes().get(name));
     });
@@ -41,11 +41,7 @@ describe("a slip has its stored outcome (UPDATE=1 rewrites them)", () => {
   });
 });
 
-async function findOutcomes(procedure: Procedure) {
-  const outcomes = [];
-  for (const requiresData of [false, true]) {
-    const trial = new Trial(procedure, { requiresData });
-    outcomes.push(await trial.run().finally(() => trial.machines.end()));
-  }
-  return outcomes;
+function findOutcome(procedure: Procedure) {
+  const trial = new Trial(procedure);
+  return trial.run().finally(() => trial.machines.end());
 }

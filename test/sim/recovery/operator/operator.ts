@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import type { ServePaxosFlags } from "../../../../src/cli/serve/options.ts";
 import { unreachable } from "../../../../src/lib/base/invariant.ts";
 import { exportBytes } from "../../../../src/oracle/portable.ts";
+import { FoundingPermit } from "../../../../src/paxos/storage/founding-permit.ts";
 import { withStoppedWal } from "../../../../src/paxos/storage/offline/stopped-wal.ts";
 import { backUpState } from "../../../../src/recovery/backup.ts";
 import { importState } from "../../../../src/recovery/import.ts";
@@ -22,8 +23,6 @@ const RESTORED = "/restored";
 const PATIENCE_MS = 5_000;
 
 export class Operator {
-  /** Whether the configuration has `require-data`. A start without that file never has it. */
-  requiresData = false;
   readonly #machines: Machines;
   readonly #listRecords: () => GrantedSince;
   readonly #backup: Uint8Array[] = [];
@@ -54,6 +53,11 @@ export class Operator {
       if (isRefusal(error)) return false;
       throw error;
     }
+  }
+
+  /** Does what `tsoracle init --cluster` does for the first founder. */
+  initialise(): Promise<void> {
+    return new FoundingPermit(this.#machines.diskOf(1), this.#pathOf(1)).give();
   }
 
   async takeBackup(): Promise<void> {
@@ -118,7 +122,6 @@ export class Operator {
     return {
       dataDir,
       ...addresses,
-      requireData: this.requiresData,
       ...(join.length > 0 && { join: join.map(peerAddress).join() }),
     };
   }

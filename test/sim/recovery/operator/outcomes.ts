@@ -12,23 +12,21 @@ const HEADER = `# What production's callers experience when the operator of a st
 # stops       Production does not serve at the end, or after a further restart of all nodes.
 # unfinished  A step was refused, but production serves.
 # ok          Every step has succeeded, and production serves.
-#
-# The first column is for the default options, and the second for a cluster with require-data.
 `;
 
-/** The outcomes of each case, by its name. */
-export type Outcomes = Map<string, readonly string[]>;
+/** The outcome of each case, by its name. */
+export type Outcomes = Map<string, string>;
 
 export function readOutcomes(): Outcomes {
   const rows = readFileSync(FILE, "utf8").match(/^[a-z].*$/gm) ?? [];
   const cells = rows.map((row) => row.split(/ {2,}/));
-  return new Map(cells.map((row) => [row.at(-1) ?? "", row.slice(0, -1)]));
+  return new Map(cells.map((row) => [row.at(-1) ?? "", row[0] ?? ""]));
 }
 
 export function writeOutcomes(names: readonly string[], outcomes: Outcomes): void {
   const rows = names.flatMap((name) => {
-    const cells = outcomes.get(name)?.map((each) => each.padEnd(COLUMN_WIDTH));
-    return cells === undefined ? [] : [`${cells.join("")}${name}\n`];
+    const cell = outcomes.get(name)?.padEnd(COLUMN_WIDTH);
+    return cell === undefined ? [] : [`${cell}${name}\n`];
   });
   writeFileSync(FILE, `${HEADER}\n${rows.join("")}`);
 }

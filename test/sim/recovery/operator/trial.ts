@@ -17,7 +17,6 @@ export type Outcome = "ok" | "unfinished" | "stops" | "repeats" | "repeats+stops
 export class Trial {
   readonly machines = new Machines();
   readonly #procedure: Procedure;
-  readonly #requiresData: boolean;
   readonly #received: number[] = [];
   readonly #operator = new Operator(this.machines, () => {
     const next = BigInt(Math.max(...this.#received) + 1);
@@ -25,8 +24,7 @@ export class Trial {
     return { list, leaseTtlCeiling: 300_000, windowAhead: 3_000 };
   });
 
-  constructor(procedure: Procedure, { requiresData = false } = {}) {
-    this.#requiresData = requiresData;
+  constructor(procedure: Procedure) {
     this.#procedure = procedure;
   }
 
@@ -51,12 +49,8 @@ export class Trial {
 
   /** Forms the cluster, and grants numbers before and after a backup. Returns the cluster's ID. */
   async #install(): Promise<string | undefined> {
+    await this.#operator.initialise();
     await this.#operator.perform(step("start", FOUNDERS));
-    if (this.#requiresData) {
-      await this.machines.serves();
-      this.#operator.requiresData = true;
-      await this.#operator.perform(step("start", FOUNDERS));
-    }
     const leader = await this.machines.serves();
     assert(await this.#call(), "the new cluster serves");
     await this.#operator.takeBackup();

@@ -1,6 +1,7 @@
 import { APP_MUTANTS } from "./app.ts";
 import { ARCHIVE_MUTANTS } from "./archive.ts";
 import { CLIENT_MUTANTS } from "./clients.ts";
+import { COMMAND_MUTANTS } from "./command.ts";
 import { DEPLOY_MUTANTS } from "./deploy.ts";
 import { DISK_MUTANTS } from "./disk.ts";
 import { EMBEDDED_MUTANTS } from "./embedded.ts";
@@ -65,6 +66,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   stores: STORE_MUTANTS,
   requests: REQUEST_MUTANTS,
   status: STATUS_MUTANTS,
+  command: COMMAND_MUTANTS,
   deploy: DEPLOY_MUTANTS,
   "test-kit": TEST_KIT_MUTANTS,
 };

@@ -1,8 +1,10 @@
 /** How `check-readme.ts` checks each command of the README. `test/lint` keeps the list complete. */
+
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
+import { devNull } from "node:os";
 import { join } from "node:path";
 import { findSamples, readFile } from "../../../test/support/manual.ts";
 import { run } from "../package/user.ts";
@@ -90,7 +92,7 @@ async function checkServer(clone: string, command: string, ready: RegExp): Promi
     detached: true,
     stdio: ["ignore", "pipe", "pipe"],
     // The default port may be in use. A cluster then chooses other ports by itself.
-    env: { ...process.env, TSORACLE_LISTEN: "127.0.0.1:0" },
+    env: { ...process.env, TSORACLE_LISTEN: "127.0.0.1:0", XDG_STATE_HOME: devNull },
   });
   await once(shell, "spawn");
   let isRunning = true;

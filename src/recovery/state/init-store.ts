@@ -1,7 +1,6 @@
 /** Creates the state of a new oracle in etcd or PostgreSQL, for `tsoracle init`. */
 import { OracleError } from "../../lib/base/errors.ts";
-import { createInitialisedError } from "../../lib/base/first-start.ts";
-import { formatName } from "../../lib/base/first-start.ts";
+import { createInitialisedError, formatName } from "../../lib/base/first-start.ts";
 import type { OracleChange } from "../../oracle/rules/state.ts";
 import { type StoreLocation, withStore } from "./store.ts";
 

@@ -13,7 +13,7 @@ const ACCEPTABLE = [
   /[\w.]+ \(--[-a-z]+\)|--[-a-z]+ \([a-z]+[A-Z]\w+\)/g, // An option together with its flag.
   /.*\(in an application, .*/g,
   /--max-old-space-size|--etcd-\w+|--endpoints|tsoracle recover --data-dir/g,
-  /.*tsoracle init.*--cluster.*|.*needs no \\`tsoracle init.*/g, // Applications use that command too.
+  /.*tsoracle init.*--cluster.*/g, // Applications use that command too.
   /.*\(peerTls in an application\).*|Remove --peer-tls-optional/g, // Only a server has the latter.
   /`--join \$|`--peer-listen \$.*|`serve paxos \$.*/g, // AddLearner answers an application separately.
 ];

@@ -80,7 +80,7 @@ export async function listSegments(
 /** Whether a directory has a journal, whatever other files it has. */
 export async function hasSegments(disk: Disk, directory: string): Promise<boolean> {
   const names = await guardStorage(directory, () => listIfExists(disk, directory));
-  return names.some((name) => SEGMENT_NAME.test(name));
+  return names.some(isSegmentName);
 }
 
 /** The readable part of a segment. */

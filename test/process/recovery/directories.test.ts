@@ -96,7 +96,10 @@ describe.concurrent("init", () => {
     const foreign = processes.directory();
     writeFileSync(join(foreign, "notes.txt"), "mine");
     for (const [directory, reason] of [
-      [made, `TSO_WRONG_FORMAT: ${made} already contains a journal`],
+      [
+        made,
+        `TSO_WRONG_FORMAT: ${made} already has data, and \`tsoracle init\` is only for a new oracle. Nothing was changed`,
+      ],
       [
         foreign,
         `TSO_WRONG_FORMAT: ${join(foreign, "notes.txt")} is an unexpected file: check the path. A server needs a dedicated directory, and must use the same one at every start`,

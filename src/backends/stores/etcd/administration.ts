@@ -22,8 +22,6 @@ import { rangeRequest } from "./transactions.ts";
 import { GrpcMember, METHODS } from "./wire.ts";
 
 const REQUEST_TIMEOUT_MS = 3_000;
-/** Leaves time to try the other members if one does not respond. */
-const FIND_MS = { timeoutMs: 5_000, attemptMs: 1_500, retryMs: 5_000 };
 /** etcd may compact the revision during a read, in which case the read starts again. */
 const ATTEMPTS = 5;
 
@@ -89,13 +87,6 @@ export class OracleInEtcd implements EtcdAdministration {
         if (!isCompacted || attempt === ATTEMPTS) throw error;
       }
     }
-  }
-
-  /** @throws EtcdError */
-  async findState(): Promise<"present" | "absent"> {
-    const request = rangeRequest(this.#keys.fence, { keysOnly: true });
-    const { kvs } = await this.#members.callWithRetry(METHODS.range, request, FIND_MS);
-    return kvs.length > 0 ? "present" : "absent";
   }
 
   async status(): Promise<StoreStatus | undefined> {

@@ -85,18 +85,6 @@ class OracleInPostgres implements StoreAdministration {
     }
   }
 
-  async findState(): Promise<"present" | "empty" | "absent"> {
-    const { head, unquotedSchema } = this.#database.names;
-    try {
-      const rows = await this.#connections.query(`select 1 from ${head} where state is not null`);
-      return rows.length > 0 ? "present" : "empty";
-    } catch (error) {
-      if (!isMissingTable(error)) throw error;
-      const sql = "select 1 from pg_namespace where nspname = $1";
-      return (await this.#connections.query(sql, [unquotedSchema])).length > 0 ? "empty" : "absent";
-    }
-  }
-
   async status(): Promise<StoreStatus | undefined> {
     await this.#monitor.poll();
     return this.#monitor.status;

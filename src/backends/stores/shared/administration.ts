@@ -44,8 +44,6 @@ export interface StoreAdministration {
   readonly name: string;
   /** Reads and checks a point-in-time copy of the state. A server may be running. */
   read(): Promise<StoreContents>;
-  /** Whether the location has a state, without reading it. Only a schema can exist but be empty. */
-  findState(): Promise<"present" | "empty" | "absent">;
   /** Checks the store's members and settings. */
   status(): Promise<StoreStatus | undefined>;
   /** Atomically creates a state whose head has these changes, if the location is empty. */

@@ -97,7 +97,7 @@ function createHostLogStarter() {
   let starts = 0;
   return async (machine: StateMachine) => {
     const log = await HostLogNode.open(
-      { backend: hosts.backend, machine, node: 1, init: true },
+      { backend: hosts.backend, machine, node: 1, init: starts === 0 },
       { timers: hosts.timers, random: () => 0, writer: `start-${++starts}` },
     );
     await hosts.pass(100);

@@ -10,10 +10,12 @@ import type { ConsensusDriver } from "../../../../src/oracle/driver.ts";
 import {
   type FileDriverOptions,
   fileDriver,
+  importIntoFileDirectory,
   initFileDirectory,
 } from "../../../../src/oracle/drivers/file.ts";
 import type { OracleCommand } from "../../../../src/oracle/rules/command.ts";
 import { resolveLimits } from "../../../../src/oracle/rules/limits.ts";
+import { OracleTables } from "../../../../src/oracle/rules/state.ts";
 import { PHYSICAL_MS_MAX } from "../../../../src/oracle/rules/timestamp.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
 import { range, refusalOf, segmentPath } from "../../../support/disk/journals.ts";
@@ -128,6 +130,15 @@ describe("a directory without data", () => {
 });
 
 describe("`create`", () => {
+  const USES: Record<string, (place: FileDriverOptions) => Promise<unknown>> = {
+    "a take-over": async (place) => (await led({ ...place, create: true })).driver.close(),
+    "an import of sequences alone": (place) => {
+      const tables = new OracleTables();
+      tables.change({ type: "sequence", key: "key", first: 0n, next: 5n });
+      return importIntoFileDirectory(place, tables);
+    },
+  };
+
   test("can be repeated until a server has taken over", async () => {
     const place = { ...inMemory(), create: true };
     await initFileDirectory(place);
@@ -140,21 +151,16 @@ describe("`create`", () => {
     await expect(fileDriver(place)).rejects.toThrow("already has data");
   });
 
-  test.each<[string, (epoch: Epoch) => OracleCommand]>([
-    ["a high water", takeOver],
-    ["a sequence", () => grant("key")],
-  ])("is refused on a directory with %s, which stays unchanged", async (_, use) => {
+  test.each(Object.entries(USES))("is refused after %s, and changes nothing", async (_, use) => {
     const place = inMemory();
-    const { driver, leaderEpoch } = await open({ ...place, create: true });
-    expect(await driver.submit(use(leaderEpoch))).toMatchObject({ type: "applied" });
-    await driver.close();
+    await use(place);
     const before = await contentsOf(place.disk);
     expect(await refusalOf(fileDriver({ ...place, create: true }))).toMatchObject({
       code: "TSO_INVALID_OPTION",
       message: expect.stringMatching(`${DIRECTORY} already has data.*create: true`),
     });
     expect(await contentsOf(place.disk)).toEqual(before);
-    expect((await open(place)).leaderEpoch).toBe(leaderEpoch + 1n);
+    await expect(fileDriver(place), "it has released the directory").resolves.toBeDefined();
   });
 
   test.each(["false", "true", 1, 0])("%j is refused before the disk is touched", async (create) => {
@@ -421,13 +427,19 @@ describe("refuses with a clear error, and without writing:", () => {
       disk,
       "TSO_WRONG_FORMAT",
       /the journal's image has format 3, and this release reads up to 1/,
+      [false], // The refusal of `create` on used data comes first.
     );
   });
 
   /** An operator who restores the damaged file can open the directory again. */
-  async function expectRefusal(disk: FaultyDisk, code: string, message: RegExp): Promise<void> {
+  async function expectRefusal(
+    disk: FaultyDisk,
+    code: string,
+    message: RegExp,
+    creates = [true, false],
+  ): Promise<void> {
     const before = await contentsOf(disk);
-    for (const create of [true, false]) {
+    for (const create of creates) {
       const refusal = await refusalOf(fileDriver({ ...inMemory(disk), create }));
       expect(refusal).toMatchObject({ code, message: expect.stringMatching(message) });
       if (/\.seg at byte/.test(String(refusal))) expect(String(refusal)).toContain("Do not delete");

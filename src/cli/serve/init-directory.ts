@@ -6,7 +6,7 @@ import { nodeDisk } from "../../lib/disk/node-disk.ts";
 import { hasSegments } from "../../lib/disk/recovery.ts";
 import { guardStorage } from "../../lib/disk/storage-error.ts";
 import { initFileDirectory } from "../../oracle/drivers/file.ts";
-import { ENGINE } from "../../paxos/storage/directory.ts";
+import { checkFinished, ENGINE } from "../../paxos/storage/directory.ts";
 import { adoptTrial } from "./default-directory.ts";
 
 interface Options {
@@ -21,6 +21,7 @@ export async function initDirectory(
   { seedPhysicalMs, isDefault }: Options,
 ): Promise<void> {
   const name = formatName(directory);
+  await guardStorage(directory, () => checkFinished(nodeDisk, directory));
   const names = await guardStorage(directory, () => listIfExists(nodeDisk, directory));
   if (names.includes(ENGINE) && !names.includes(WAITING)) {
     throw createInitialisedError(

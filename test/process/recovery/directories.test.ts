@@ -487,7 +487,7 @@ describe.concurrent("a directory that cannot be used", () => {
 
   test.skipIf(noMount)(`a disk that is full${because}`, () =>
     onDisk(TOO_SMALL, async (directory) => {
-      const refusal = await refusalOf(serve(directory));
+      const refusal = await refusalOf(serve(directory, "--init"));
       expect(refusal).toEqual({
         code: 1,
         reason: `TSO_STORAGE: the disk under ${directory} failed: ENOSPC: no space left on device, write`,
@@ -524,7 +524,7 @@ describe.concurrent("a directory that cannot be used", () => {
 
   test.skipIf(noMount)(`a first start that fills the disk removes its files${because}`, () =>
     onDisk(TOO_SMALL, async (directory) => {
-      await refusalOf(serve(directory));
+      await refusalOf(serve(directory, "--init"));
       expect(readdirSync(directory)).toEqual([]);
     }),
   );

@@ -1,12 +1,13 @@
 /** Imports, restores and moves into directories that exist, but have no data. */
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { defineMachine, restoreBackup, startNode, table } from "tsoracle/app";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { defineMachine, restoreBackup, startNode, table } from "../../../src/app/index.ts";
 import { silentLogger as logger } from "../../../src/lib/base/logger.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";
+import { isRocksdbMissing } from "../../support/tools.ts";
 
 const processes = new Processes();
 afterAll(() => processes.end());
@@ -22,6 +23,7 @@ const ledger = defineMachine({
   },
 });
 const machines = { ledger };
+const ENGINES = (await isRocksdbMissing()) ? ["wal"] : ["wal", "rocksdb"];
 
 const root = processes.directory();
 /** In both files, the next invoice is number 1. */
@@ -72,23 +74,20 @@ async function startWaiting(storage = "wal") {
 }
 
 describe("the directory of a node that has waited", () => {
-  test.each(["wal", "rocksdb"])(
-    "on %s takes an application once it has stopped",
-    async (storage) => {
-      const { directory, kill } = await startWaiting(storage);
-      const restore = () => restoreBackup({ file: BACKUP, directory, skip: 0 });
-      await expect(restore()).rejects.toThrow("running");
-      expect(await run("import", BACKUP, "--skip", "0", "--data-dir", directory)).toMatchObject({
-        code: 2,
-        stderr: expect.stringContaining("running"),
-      });
-      await kill();
-      await restore();
-      await expectToContinue(directory);
-      await using node = await startNode({ directory, machines, logger });
-      expect(await node.machines.ledger.issue("b")).toBe(1n);
-    },
-  );
+  test.each(ENGINES)("on %s takes an application once it has stopped", async (storage) => {
+    const { directory, kill } = await startWaiting(storage);
+    const restore = () => restoreBackup({ file: BACKUP, directory, skip: 0 });
+    await expect(restore()).rejects.toThrow("running");
+    expect(await run("import", BACKUP, "--skip", "0", "--data-dir", directory)).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining("running"),
+    });
+    await kill();
+    await restore();
+    await expectToContinue(directory);
+    await using node = await startNode({ directory, machines, logger });
+    expect(await node.machines.ledger.issue("b")).toBe(1n);
+  });
 
   test("has no data to read, and takes a single server", async () => {
     const { directory, kill } = await startWaiting();

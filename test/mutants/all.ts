@@ -10,6 +10,7 @@ import { FAILOVER_MUTANTS } from "./failover.ts";
 import { GUARANTEES } from "./guarantees.ts";
 import { HANDOVER_MUTANTS } from "./handover.ts";
 import { HOST_LOG_MUTANTS } from "./host-log.ts";
+import { IMPORT_MUTANTS } from "./imports.ts";
 import { KAFKA_MUTANTS } from "./kafka.ts";
 import { LEASE_MUTANTS } from "./leases.ts";
 import { LOG_MUTANTS } from "./logs.ts";
@@ -42,6 +43,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   timing: TIMING_MUTANTS,
   members: MEMBER_MUTANTS,
   node: NODE_MUTANTS,
+  imports: IMPORT_MUTANTS,
   oracle: ORACLE_MUTANTS,
   envelope: ENVELOPE_MUTANTS,
   witness: WITNESS_MUTANTS,

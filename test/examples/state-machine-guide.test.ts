@@ -40,6 +40,7 @@ test("the invoices stay dense through a restore and a recovery from quorum loss"
   expect(await cluster.command(findCommand("tsoracle import"))).toContain("invoices\t0\t5");
   await cluster.start(SERVICE);
   await cluster.promote([2, 3]);
+  expect(cluster.nodes[0]?.stderr).not.toContain("peers-ignored");
   await cluster.expectInvoices([5, 3, 2, 6, 7]);
 
   await cluster.loseDisks([2, 3], 8);

@@ -1,6 +1,6 @@
 /** Resolves the addresses of the cluster's members, including this node. */
 import type { Configuration } from "../core/model/configuration.ts";
-import { listOf, sameList } from "../forming/member-list.ts";
+import { ALONE, listOf, sameList } from "../forming/member-list.ts";
 import type { ListedNode } from "../forming/messages.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
 import type { NewAddresses } from "../storage/new-addresses.ts";
@@ -55,6 +55,7 @@ export function isListMisleading(
   if (peers.length === 0) return false;
   if (!canJoin) return !sameList(members, peers);
   const addresses = new Set(members.map(({ address }) => address));
+  if (addresses.has(ALONE.address)) return false; // A sole member stores its address once it leads.
   return peers.some(
     ({ id, address }) => !addresses.has(address) && members.some((each) => each.id === id),
   );

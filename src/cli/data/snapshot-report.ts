@@ -118,7 +118,7 @@ async function inspectFile(path: string): Promise<Inspection> {
     lines: [
       `${running === undefined ? "an exported state" : "a backup of a running server"}: ${counted(head.sequences, "sequence")}, ${counted(head.leases, "lease")}, high water ${head.highWater} ms`,
       `exported at ${new Date(head.exportedAtMs).toISOString()}${entry}, ${bytes} bytes, sha256 ${sha256}`,
-      ...(machines === undefined ? [] : [`machines: ${machines.join(", ")}`]),
+      ...(machines === undefined ? [] : [`machines: ${machines.join(", ") || "none"}`]),
       "ok: the entire file can be read",
     ],
   };

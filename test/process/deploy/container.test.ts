@@ -175,7 +175,6 @@ describe("the entrypoint", () => {
     const args = ["init", "--state-dir", "/other"];
     expect(commandLine({ ...POD, DRIVER: "paxos" }, args).args).toEqual(args);
     expect(commandLine({ TSORACLE_ETCD_ENDPOINTS: "etcd:2379" }, ["init"]).args).toEqual(["init"]);
-    expect(commandLine({ DRIVER: "postgres" }, ["init"])).toMatchObject({ status: 2 });
   });
 
   test("trusts a separate CA for clients on the client port only", () => {

@@ -140,8 +140,8 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/assembly/node.ts",
-        find: "return { configuredPeers, join: { ...join, address }, foundingObstacle }",
-        replace: "return { peers: configuredPeers, join, foundingObstacle }",
+        find: "{ peers: undefined, configuredPeers,",
+        replace: "{ configuredPeers,",
       },
     ],
     tests: ["test/process/app/start-node.test.ts"],

@@ -73,7 +73,7 @@ test("a follower's backup under load is consistent, and starts a cluster that ca
   const addresses = (await reservePorts(5)).map((port) => `127.0.0.1:${port}`);
   const peers = [1, 2, 3].map((id) => `${id}=${addresses[id - 1]}`).join();
   const old = await Promise.all(
-    [1, 2, 3].map((id) => start({ directory: path(`${id}`), id, peers })),
+    [1, 2, 3].map((id) => start({ directory: path(`${id}`), id, peers, init: true })),
   );
   await old[0]?.oracle.getTs();
   const leader = old.find((node) => node.status().role === "leader");

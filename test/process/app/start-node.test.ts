@@ -135,10 +135,10 @@ describe("three nodes whose options never change", () => {
   test("found with init, which each of them then refuses", async () => {
     const { startOne, startAll } = await createCluster();
     const first = await startAll({ init: true });
-    for (const node of first) expect(await node.machines.ledger.issue({ id: 1 })).toBe(1n);
+    for (const [id, node] of first.entries()) await node.machines.ledger.issue({ id });
     await closeAll(first);
     for (const id of [1, 2, 3]) await expect(startOne(id, { init: true })).rejects.toThrow(USED);
-    expect(await (await startAll())[0].machines.ledger.issue({ id: 2 })).toBe(2n);
+    expect(await (await startAll())[0].machines.ledger.issue({ id: 3 })).toBe(4n);
   }, 120_000);
 
   test("do not found next to an archive, even with the permit, and say why", async () => {

@@ -363,7 +363,7 @@ test("a list that is too low lowers nothing, and the old snapshots are then refu
   expect((await hosts.recover(options)).sequences).toEqual({ receipts: 2n });
   await expect(hosts.start({ backend: old })).rejects.toThrow("has sealed the log");
 
-  await (await issueTwo(hosts)).log.close();
+  await (await issueTwo(hosts, { init: false })).log.close();
   await hosts.replaceStorage();
   await expect(hosts.recover(options)).rejects.toThrow("Use a newer snapshot");
 });
@@ -378,7 +378,7 @@ test("the frozen snapshot of a recovery is read, and its seal is written identic
     await hosts.backend.append(fromHex(fixture.seal)),
     fromHex(fixture.snapshot),
   );
-  const { log, journal } = await issueTwo(hosts);
+  const { log, journal } = await issueTwo(hosts, { init: false });
   expect(journal.lines.map(({ number }) => number)).toEqual([0, 7, 8]);
   expect((log.status().epoch ?? 0n) >> 64n).toBe(BigInt(fixture.generation));
 });

@@ -136,11 +136,12 @@ test.skipIf(isMissing("postgres"))("a run that outpaces the feed is published", 
 
 test.skipIf(isMissing("postgres"))("no caller keeps the service from ending", async () => {
   const { project, start, request } = await prepareTrial();
+  const firstFlags = ["--init"];
   const sample = {
     source: SERVICE,
     url: await project.localize("http://127.0.0.1:8001/invoices/order-1"),
     async start(source: string): Promise<Running> {
-      const node = await start(1, source, "--init");
+      const node = await start(1, source, ...firstFlags.splice(0));
       expect(await request(1, "/invoices/order-1")).toBe("1");
       return node;
     },

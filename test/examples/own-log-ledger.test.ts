@@ -7,7 +7,8 @@ import { createMemoryLog } from "../../examples/bring-your-own-log/memory-log.ts
 
 async function startLeader(backend: LogBackend) {
   const patience = { electionTimeoutMs: Number.POSITIVE_INFINITY, deadlineMs: 60_000 };
-  const host = await startHost({ backend, node: 1, init: true, ...patience });
+  const init = (await backend.loadSnapshot()) === undefined;
+  const host = await startHost({ backend, node: 1, init, ...patience });
   onTestFinished(() => host.close());
   await host.log.lead();
   for await (const { type } of host.server.states()) if (type === "serving") break;

@@ -206,7 +206,7 @@ describe.skipIf(await isRocksdbMissing())("with RocksDB installed", () => {
     const peers = (await reservePorts(3)).map((port, at) => `${at + 1}=127.0.0.1:${port}`).join();
     const placeOf = (id: number) => ({ directory: join(root, `${id}`), id, peers });
     const nodes = await Promise.all(
-      [1, 2, 3].map((id) => start({ ...placeOf(id), storage: "rocksdb" })),
+      [1, 2, 3].map((id) => start({ ...placeOf(id), init: id === 1, storage: "rocksdb" })),
     );
     // A disk records that an entry is decided only with a later write.
     for (const order of ["a", "b", "c"]) await nodes[0]?.machines.ledger.issue(order);

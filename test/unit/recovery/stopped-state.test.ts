@@ -46,7 +46,7 @@ function noting(): StateMachine {
 
 async function start(id: number, snapshotEntries: number): Promise<void> {
   const core = { snapshotEntries, snapshotBytes: 2 ** 30 };
-  await world.start(id, { machine: noting(), init: true, core });
+  await world.start(id, { machine: noting(), core });
 }
 
 async function startOracles(nodes: number, snapshotEntries: number): Promise<void> {

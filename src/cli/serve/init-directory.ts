@@ -29,8 +29,9 @@ export async function initDirectory(
       "It belongs to a cluster node or an application, and a single server needs a separate directory",
     );
   }
-  if (!(await hasSegments(nodeDisk, directory)))
+  if (!(await hasSegments(nodeDisk, directory))) {
     return initFileDirectory({ directory, seedPhysicalMs });
+  }
   if (isDefault && seedPhysicalMs === 0 && (await adoptTrial(directory))) return;
   throw createInitialisedError(name);
 }

@@ -10,10 +10,10 @@ const READ_BYTES = 64 * 1024;
 /**
  * Returns whether the node has the permission now. A node that waits may receive a permit later.
  * @throws OracleError TSO_INVALID_OPTION if `init` is set although the disk has been used, or if
- * the node has no data, no permission and no peers to wait for
+ * the node has no data, no permission, and neither peers to wait for nor a cluster to join
  */
 export async function checkPermission(options: ResolvedNodeOptions): Promise<boolean> {
-  const { storage, peers, init = false } = options;
+  const { storage, peers, join, init = false } = options;
   const { permit } = storage;
   if (storage.founding.type !== "unformed") {
     if (init && (await hasCommands(storage))) throw createUsedError(nameLocation(storage), "init");
@@ -22,7 +22,7 @@ export async function checkPermission(options: ResolvedNodeOptions): Promise<boo
   }
   await permit?.announce(findObstacle(options));
   const isPermitted = init || (await permit?.isGiven()) === true;
-  if (!isPermitted && peers.length === 1) {
+  if (!isPermitted && peers.length === 1 && join === undefined) {
     throw new NoData("TSO_INVALID_OPTION", describeMissingPermission(options));
   }
   return isPermitted;

@@ -133,8 +133,8 @@ describe("a new machine", () => {
 
   test("gives the reason if its host forbids a new cluster", async () => {
     const { node } = await joining(4, { foundingObstacle: "its archive has data" });
-    expect(node.status().problems.join()).toContain("because its archive has data");
-    expect((await waitForWarning()).text).toMatch(/because its archive has data$/);
+    expect(node.status().problems.join()).toContain("but its archive has data");
+    expect((await waitForWarning()).text).toMatch(/but its archive has data$/);
   });
 
   test("does not report missing data once it has found a cluster, even one without a leader", async () => {

@@ -110,6 +110,11 @@ async function take(server: Running): Promise<number> {
   return Number(succeeded(await runInProcess(["seq", "next", "invoices", ...endpoints])));
 }
 
+/** Log lines can precede the error. */
+function expectRefusal(ended: Ended, parts: readonly string[]): void {
+  expectUsageError({ ...ended, stderr: ended.stderr.replace(/^\{.*\n/gm, "") }, parts);
+}
+
 /** Returns when a server has reported that an import blocks it. */
 async function expectBlocked(server: Running): Promise<void> {
   await server.until(
@@ -162,7 +167,7 @@ for (const [kind, start] of [
     test("a start without data names the location and the remedy, and creates nothing", async () => {
       const { serve, check } = locate("absent\r");
       const ended = await (await serve()).ended;
-      expectUsageError(ended, ["absent\\r", "has no data", "tsoracle init --"]);
+      expectRefusal(ended, ["absent\\r", "has no data", "tsoracle init --"]);
       expect(ended.stderr).not.toMatch(/s3cret|\r/);
       await expect(check(false)).rejects.toBeInstanceOf(NoData);
       expect(await (await serve(["--init", "--require-data"])).ended).toMatchObject({ code: 2 });
@@ -196,7 +201,7 @@ for (const [kind, start] of [
       await expect(check(true)).rejects.toMatchObject(USED);
       await expectOccupied("once");
       await first.stop();
-      expectUsageError(await (await serve(["--init"])).ended, ["once", "already has data"]);
+      expectRefusal(await (await serve(["--init"])).ended, ["once", "already has data"]);
       expect(await take(await serve())).toBe(1);
     });
 

@@ -2,7 +2,8 @@
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect } from "vitest";
 import { openPostgres } from "../../../../../src/backends/stores/postgres/administration.ts";
-import { postgresStore, schemaSql } from "../../../../../src/backends/stores/postgres/index.ts";
+import { postgresStore } from "../../../../../src/backends/stores/postgres/index.ts";
+import { schemaSql } from "../../../../../src/backends/stores/postgres/schema.ts";
 import { runInProcess } from "../../../../support/in-process.ts";
 import { PostgresServer, urlOf } from "../../../../support/postgres/postgres-server.ts";
 import { Relay } from "../../../../support/postgres/relay.ts";

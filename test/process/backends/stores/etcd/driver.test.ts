@@ -16,6 +16,7 @@ import {
   driverConformance,
 } from "../../../../../src/testing/conformance/driver.ts";
 import { EtcdCluster } from "../../../../support/etcd/etcd-cluster.ts";
+import { initialiseStore } from "../../../../support/stores/store-oracles.ts";
 import { isMissing } from "../../../../support/tools.ts";
 
 describe.skipIf(isMissing("etcd"))("the oracle on three members of etcd", () => {
@@ -49,19 +50,17 @@ describe.skipIf(isMissing("etcd"))("the oracle on three members of etcd", () => 
   async function make(): Promise<DriverUnderTest> {
     oracles += 1;
     const prefix = `/oracle-${oracles}/`;
-    const open = (
-      create = false,
-    ): { readonly store: EtcdStore; readonly driver: ConsensusDriver } => {
+    await initialiseStore(["--etcd-endpoints", etcd.endpoints.join(), "--etcd-prefix", prefix]);
+    const open = (): { readonly store: EtcdStore; readonly driver: ConsensusDriver } => {
       const store = etcdStore({
         endpoints: etcd.endpoints,
         advertise: "127.0.0.1:1",
         prefix,
-        create,
         leaseSeconds: 2,
       });
       return { store, driver: storeDriver(store) };
     };
-    let { driver } = open(true);
+    let { driver } = open();
     return {
       driver,
       reopen: async () => {

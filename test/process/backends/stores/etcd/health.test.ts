@@ -21,6 +21,7 @@ test.skipIf(isMissing("etcd"))(
           ...[
             "serve",
             "etcd",
+            "--init",
             "--listen",
             `127.0.0.1:${listen}`,
             "--etcd-endpoints",

@@ -131,6 +131,7 @@ export class Pods {
       DATA_DIR: volume,
       POD_NAME: `oracle-${pod}`,
       POD_NAMESPACE: "prod",
+      KUBERNETES_SERVICE_HOST: "127.0.0.1",
     });
     if (status !== 0) throw new Error(stderr);
     const own = args.map((each) => this.#onLoopback(each, pod));

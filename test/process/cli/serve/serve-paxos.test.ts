@@ -69,7 +69,7 @@ const run = (args: readonly string[]): Promise<Ended> => processes.run(args);
 
 describe("wrong usage is refused before anything is touched, with 2 and the reason", () => {
   const insecure = (address: string): readonly string[] => [
-    `--peer-listen ${address}`,
+    `peer port ${address}`,
     "--peer-tls-cert",
     "--allow-insecure-peer",
   ];
@@ -102,8 +102,8 @@ describe("wrong usage is refused before anything is touched, with 2 and the reas
     ["an address of its own that others reach", { peers: elsewhere }, insecure("10.0.0.1:7001")],
     [
       "TLS for others to reach that takes plain connections, too",
-      { peers: elsewhere, ...TLS, "peer-tls-optional": "" },
-      ["--peer-listen 10.0.0.1:7001", "--peer-tls-optional", "--allow-insecure-peer"],
+      { "peer-listen": "0.0.0.0:7001", ...TLS, "peer-tls-optional": "" },
+      ["peer port 0.0.0.0:7001", "--peer-tls-optional", "--allow-insecure-peer"],
     ],
     [
       "a certificate without its key",
@@ -343,7 +343,7 @@ test("a renewed certificate for the other nodes is used without a restart, once 
 test("--storage rocksdb also preserves the state across a kill", async () => {
   const { flags, endpoint } = await alone();
   for (const value of ["0", "1"]) {
-    const node = start({ ...flags, storage: "rocksdb" }, ["--init"]);
+    const node = start({ ...flags, storage: "rocksdb" }, value === "0" ? ["--init"] : []);
     await node.leading();
     expect(await runInProcess(["seq", "next", "orders", "--endpoint", endpoint])).toMatchObject({
       code: 0,

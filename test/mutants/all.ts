@@ -7,6 +7,7 @@ import { DISK_MUTANTS } from "./disk.ts";
 import { EMBEDDED_MUTANTS } from "./embedded.ts";
 import { ENVELOPE_MUTANTS } from "./envelope.ts";
 import { FAILOVER_MUTANTS } from "./failover.ts";
+import { FIRST_START_MUTANTS } from "./first-start.ts";
 import { GUARANTEES } from "./guarantees.ts";
 import { HANDOVER_MUTANTS } from "./handover.ts";
 import { HOST_LOG_MUTANTS } from "./host-log.ts";
@@ -43,6 +44,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   timing: TIMING_MUTANTS,
   members: MEMBER_MUTANTS,
   node: NODE_MUTANTS,
+  "first-start": FIRST_START_MUTANTS,
   imports: IMPORT_MUTANTS,
   oracle: ORACLE_MUTANTS,
   envelope: ENVELOPE_MUTANTS,

@@ -14,6 +14,7 @@ export const GUARANTEES = {
   "lease-expiry": "`withLease` detects expiry in advance",
   "safe-frontier": "The safe frontier never decreases",
   durability: "Acknowledged writes survive crashes and power loss",
+  "first-start": "A start never creates state",
   damage: "Damaged data is detected",
   "one-owner": "A data directory has one owner",
   "failed-write": "A node stops after a failed write",

@@ -36,7 +36,8 @@ test.each(servers.map((command) => [command.name(), command] as const))(
       .split(/^## /m)
       .filter((section) => headings.some((heading) => section.startsWith(`${heading}\n`)))
       .flatMap((section) => section.match(/^\| `--.*/gm) ?? []);
-    expect(rows.toSorted()).toEqual(command.options.map(formatRow).toSorted());
+    const shown = command.options.filter(({ hidden }) => !hidden);
+    expect(rows.toSorted()).toEqual(shown.map(formatRow).toSorted());
     expect(command.options.filter(({ description }) => description === "")).toEqual([]);
   },
 );

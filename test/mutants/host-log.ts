@@ -242,8 +242,8 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/backends/host-log/reader.ts",
-        find: "position <= end && hasLeader(bytes)",
-        replace: "false",
+        find: "if (hasLeader(record))",
+        replace: "if (false)",
       },
     ],
     tests: examples,

@@ -28,8 +28,9 @@ export async function openOrWait<Opened>(
     try {
       return await open();
     } catch (error) {
-      if (!(error instanceof NoData || (logged !== undefined && mayBeUnfinished(error))))
+      if (!(error instanceof NoData || (logged !== undefined && mayBeUnfinished(error)))) {
         throw error;
+      }
       if (flags.emptyContainer === "exit") throw addContainerAdvice(error);
       if (error.message !== logged) logger.warn({ event: "no-data" }, error.message);
       logged = error.message;

@@ -175,8 +175,9 @@ describe("a directory other than DATA_DIR", () => {
   });
 
   test("is accepted, like PostgreSQL, if a node has only waited in DATA_DIR", () => {
-    for (const name of ["ENGINE", "WAITING", "NEW-CLUSTER", `log/${SEGMENT}`])
+    for (const name of ["ENGINE", "WAITING", "NEW-CLUSTER", `log/${SEGMENT}`]) {
       create(`data/${name}`);
+    }
     expect(flagsOf({ ...POD, TSORACLE_DATA_DIR: at("volume") })["--data-dir"]).toBe(at("volume"));
     expect(run({ DRIVER: "postgres" }).status).toBe(0);
     expect(flagsOf(POD)).not.toHaveProperty("--move-from");

@@ -1,7 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { DURATION_BOUNDS_S, Histogram } from "../../../src/lib/base/measures.ts";
-import { INIT_WARNING } from "../../../src/lib/base/option-names.ts";
 import { type Finding, isDegrading } from "../../../src/server/findings/finding.ts";
 import { listFindings } from "../../../src/server/findings/list.ts";
 import { findPhaseProblems, readiness } from "../../../src/server/monitoring/health.ts";
@@ -323,7 +322,10 @@ test("a node that loads its data reports only that, unlike one whose cluster has
   }
   for (const founding of ["unformed", "pledged"] as const) {
     expect(warnings({ server: read({ founding }) })).toMatchObject([
-      { code: "not-formed", advice: expect.stringContaining(INIT_WARNING) },
+      {
+        code: "not-formed",
+        advice: expect.stringMatching(/check the paths.*tsoracle init --cluster/),
+      },
     ]);
   }
 });

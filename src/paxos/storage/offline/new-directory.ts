@@ -170,11 +170,12 @@ async function claimDirectory(disk: Disk, directory: string, mark: string): Prom
     return deleteFiles(disk, resolveLayout(directory));
   }
   if (found.status === "absent") await checkLogDirectory(disk, directory, "wal");
-  else
+  else {
     refuseForeignFiles(
       directory,
       names.filter((name) => name !== INCOMPLETE),
     );
+  }
   // An empty file is kept, so that a reserved directory is marked at every moment.
   const isEmpty = found.status === "reserved" && !found.isTorn;
   if (!isEmpty) await removeIfExists(disk, path);

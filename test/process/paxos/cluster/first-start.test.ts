@@ -7,7 +7,8 @@ import { type Machine, Machines } from "../../../support/processes/machines.ts";
 
 test("empty nodes wait for `tsoracle init --cluster`, which works only once", async () => {
   const { cluster, startAll, takeNumber } = await prepare(3);
-  const [first, second] = [cluster.node(1), cluster.node(2)];
+  const first = cluster.node(1);
+  const second = cluster.node(2);
   const remedy = `tsoracle init --cluster --data-dir ${first.directory}`;
   const initialise = ({ directory }: Machine) =>
     runInProcess(["init", "--cluster", "--data-dir", directory]);

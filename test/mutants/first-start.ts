@@ -129,7 +129,7 @@ export const FIRST_START_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "first start: every founder warns immediately",
-    edits: [{ file: RUNNER, find: "isFirstFounder(this.#options) && ", replace: "" }],
+    edits: [{ file: RUNNER, find: "if (isFirstFounder(this.#options)) ", replace: "" }],
     tests: nodes,
   },
   {

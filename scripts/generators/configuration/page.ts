@@ -68,13 +68,14 @@ As an exception to the rule of [the first start](../getting-started/concepts.md#
   \`TSORACLE_PEERS\` and \`TSORACLE_POSTGRES_URL\` do.
 - \`--listen\` and \`--http-listen\` are on loopback.
 
-The server records which default directories have served its addresses, in
-\`$XDG_STATE_HOME/tsoracle\` or else \`~/.local/state/tsoracle\`. If one in another folder has
-sequences or is running, the server exits, unless its own directory has sequences or comes from
-\`tsoracle init\`. The \`npm start\` of a tsoracle checkout is never refused.
+The server records which directories have served its addresses, in \`$XDG_STATE_HOME/tsoracle\` or
+else \`~/.local/state/tsoracle\`. That includes a named directory, in case its option is later
+forgotten. If another of them has sequences or is running, a server on the default directory exits,
+unless its own has sequences or comes from \`tsoracle init\`. The \`npm start\` of a tsoracle checkout
+is never refused.
 
 The record has up to 64 entries, and forgets those without sequences first. It does not cover other
-users, named directories, or a user whose home directory is not writable.
+users, other \`serve\` commands, or a user whose home directory is not writable.
 
 ## Options of \`serve paxos\`
 

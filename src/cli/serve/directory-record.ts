@@ -1,5 +1,5 @@
 /**
- * The per-user record of the default directories that have served each address. The default
+ * The per-user record of the directories that have served each loopback address. The default
  * directory depends on the working directory, so a start in another folder would otherwise restart
  * the sequences of the same clients.
  *

@@ -116,6 +116,11 @@ describe("a second folder at the same address", () => {
     expect(await take(start(first))).toBe(1);
   });
 
+  test("needs it after a named directory, whose option may have been forgotten", async () => {
+    expect(await take(start(first, ["--state-dir", "data", "--init"]))).toBe(0);
+    await expectRefusal(start(first), [`--state-dir ${join(first, "data")}`, "tsoracle init"]);
+  });
+
   test("needs it while the first is running, and no longer once that has stopped unused", async () => {
     const running = start(first);
     await running.serving();

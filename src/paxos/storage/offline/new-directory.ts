@@ -169,8 +169,9 @@ async function claimDirectory(disk: Disk, directory: string, mark: string): Prom
     await disk.syncDirectory(directory); // an interrupted run may not have synced it
     return deleteFiles(disk, resolveLayout(directory));
   }
-  if (found.status === "absent") await checkLogDirectory(disk, directory, "wal");
-  else {
+  if (found.status === "absent") {
+    await checkLogDirectory(disk, directory, "wal");
+  } else {
     refuseForeignFiles(
       directory,
       names.filter((name) => name !== INCOMPLETE),

@@ -42,7 +42,7 @@ test("empty nodes wait for `tsoracle init --cluster`, which works only once", as
   expect(await cluster.processes.run(remedy.split(" ").slice(1))).toMatchObject({ code: 0 });
   expect(await takeNumber()).toMatchObject({ code: 0, stdout: "0\n" });
 
-  const refused = { code: 1, stderr: expect.stringContaining("already belongs to a cluster") };
+  const refused = { code: 1, stderr: expect.stringContaining("It belongs to a cluster") };
   expect(await initialise(first), "while the node runs").toMatchObject(refused);
   for (const machine of cluster.all) await machine.stop();
   expect(await initialise(first), "while the node is stopped").toMatchObject(refused);

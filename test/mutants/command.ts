@@ -21,7 +21,13 @@ export const COMMAND_MUTANTS: readonly Mutant[] = [
     ["a named one is created too", "src/cli/serve/serve.ts", '=== "default"', '!== "config"'],
     ["--config does not prevent it", TRIAL, "flags.config === undefined &&", ""],
     ["--require-data does not prevent it", TRIAL, "flags.requireData !== true &&", ""],
-    ["one port on loopback is enough", TRIAL, ".every(isLoopback)", ".some(isLoopback)"],
+    [
+      "one port on loopback is enough",
+      TRIAL,
+      "(flags).every(isLoopback)",
+      "(flags).some(isLoopback)",
+    ],
+    ["a named one is not recorded", TRIAL, "if (listened.every(isLoopback))", "if (false)"],
     [
       "other variables are ignored",
       TRIAL,

@@ -69,7 +69,7 @@ async function found(nodes = 3): Promise<void> {
       onSendBlocked: ignore,
     },
   });
-  for (const id of world.ids) await world.start(id, { init: nodes === 1 });
+  for (const id of world.ids) await world.start(id);
   await world.apply("first");
 }
 afterEach(async () => {

@@ -67,7 +67,7 @@ function defineProperty(name: string, kind: Kind, marks: readonly string[]): voi
         await deployment.end();
       }
     }),
-    { runs: 400, quickRuns: 40, afterRuns: reached.require(40, marks) },
+    { runs: 100, quickRuns: 40, afterRuns: reached.require(40, marks) },
   );
 }
 

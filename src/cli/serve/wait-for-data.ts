@@ -1,4 +1,4 @@
-/** What a server does in a container that has no data, for the entrypoint's `--empty-container`. */
+/** Makes a server in a container without data exit or wait, as `--empty-container` selects. */
 import { setTimeout as delay } from "node:timers/promises";
 import { OracleError } from "../../lib/base/errors.ts";
 import { type ExitError, usageError } from "../../lib/base/exit-codes.ts";

@@ -239,11 +239,11 @@ describe("a configuration file", () => {
     [
       "a string for a switch",
       { "require-data": "false" },
-      ['"require-data"', '"false"', "true or false"],
+      ['"require-data"', "a string", "true or false"],
     ],
     ["true for an option with a value", { listen: true }, ['"listen"', "true", "string"]],
-    ["invalid JSON", '{ "log": "info", }', ["as JSON"]],
-    ["no content", "", ["as JSON"]],
+    ["invalid JSON", '{ "log": "info", }', ["line 1, column 18", "not valid JSON"]],
+    ["no content", "", ["not valid JSON"]],
     ["a list", [], ["JSON object"]],
     ["null", null, ["JSON object"]],
   ])("with %s", async (_, content, named) => {

@@ -5,7 +5,7 @@
 import { readFile } from "node:fs/promises";
 import type { Command } from "commander";
 import { print } from "../io/print.ts";
-import { readConfigFile } from "../options/config.ts";
+import { describeType, readConfigFile } from "../options/config.ts";
 
 export function addListConfig(program: Command): void {
   program
@@ -13,7 +13,9 @@ export function addListConfig(program: Command): void {
     .argument("<file>")
     .action(async (file: string) => {
       const entries = Object.entries(await readConfigFile(file, readFile));
-      const lines = entries.map(([key, value]) => `${key}=${value}`);
+      const lines = entries.map(
+        ([key, value]) => `${key}=${typeof value === "object" ? describeType(value) : value}`,
+      );
       await print({}, {}, lines);
     });
 }

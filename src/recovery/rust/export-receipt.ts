@@ -3,8 +3,9 @@
  * command prints. The numbers go up to 2^64-1, so plain `JSON.parse` would round them.
  */
 
+import { readStrictJson } from "../../lib/base/encoding/strict-json.ts";
 import { U64_MAX } from "../../lib/base/encoding/u64.ts";
-import { messageOf, OracleError } from "../../lib/base/errors.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import type { RustLease, RustState } from "../../oracle/drivers/rust/state.ts";
 import { DEFAULT_LIMITS } from "../../oracle/rules/limits.ts";
 import { isSequenceKey } from "../../oracle/rules/sequence.ts";
@@ -12,8 +13,7 @@ import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 
 const SCHEMA = "tsoracle.stopped-file-state";
 const VERSION = 1n;
-/** Matches a JSON string or number. Strings are matched so that digits inside them are skipped. */
-const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+const DEPTH_MAX = 8;
 
 /** @throws OracleError TSO_WRONG_FORMAT with `path` and the invalid field */
 export function decodeReceipt(path: string, text: string): RustState {
@@ -60,18 +60,13 @@ function decodeLease(lease: Field): RustLease {
 
 /** Parses the JSON, converting numbers to strings of digits. */
 function parse(path: string, text: string): unknown {
-  try {
-    JSON.parse(text); // Parse the original first, so that an error has the correct position.
-  } catch (error) {
-    throw new OracleError(
-      "TSO_WRONG_FORMAT",
-      `${path} is damaged or truncated: ${messageOf(error)}`,
-      { cause: error },
-    );
-  }
-  return JSON.parse(
-    text.replace(STRING_OR_NUMBER, (token) => (token.startsWith('"') ? token : `"${token}"`)),
-  );
+  return readStrictJson(text, {
+    depthMax: DEPTH_MAX,
+    keepsNumberLiterals: true,
+    describeRepeat: () => "this name appears twice",
+    createError: (problem, place) =>
+      new OracleError("TSO_WRONG_FORMAT", `${path} is damaged or truncated: ${place}: ${problem}`),
+  });
 }
 
 /** A value in the receipt, with its location for error messages. */

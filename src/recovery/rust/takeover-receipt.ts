@@ -5,6 +5,8 @@
 import { createHash, type Hash } from "node:crypto";
 import { type FileHandle, open } from "node:fs/promises";
 import { dirname } from "node:path";
+import { getBOMEncoding } from "@exodus/bytes/encoding-lite.js";
+import { readStrictJson } from "../../lib/base/encoding/strict-json.ts";
 import { U64_MAX } from "../../lib/base/encoding/u64.ts";
 import { type Epoch, epoch } from "../../lib/base/epoch.ts";
 import { messageOf, OracleError } from "../../lib/base/errors.ts";
@@ -199,16 +201,17 @@ function readLines(path: string, bytes: Uint8Array): Found {
   for (let number = 1; ; number++) {
     const end = bytes.indexOf(0x0a, at);
     if (end === -1) break;
-    const text = Buffer.from(bytes.subarray(at, end)).toString();
+    // The checksum ignores the byte order mark and carriage returns that a copy may have gained.
+    const text = new TextDecoder().decode(bytes.subarray(at, end)).replace(/\r$/, "");
     try {
       if (number > 1) {
-        const line: Line = JSON.parse(text);
+        const line = parseLine(text);
         answers.add(line);
         if ("sha256" in line && line.sha256 !== hash.copy().digest("hex")) {
           throw new Error("the checksum does not match the preceding lines");
         }
       } else if (text !== FORMAT_LINE) {
-        throw new Error(`it is not "${FORMAT_LINE}"`);
+        throw new Error(`it is not "${FORMAT_LINE}" in UTF-8`);
       }
     } catch (error) {
       throw new OracleError(
@@ -216,7 +219,7 @@ function readLines(path: string, bytes: Uint8Array): Found {
         `${path} line ${number} cannot be used: ${messageOf(error)}`,
       );
     }
-    hash.update(bytes.subarray(at, end + 1));
+    hash.update(`${text}\n`);
     at = end + 1;
   }
   if (at === 0 && bytes.length > 0 && !isStartOfReceipt(bytes)) {
@@ -226,6 +229,21 @@ function readLines(path: string, bytes: Uint8Array): Found {
     );
   }
   return { answers, bytes: at, hash };
+}
+
+function parseLine(text: string): Line {
+  const line = readStrictJson(text, {
+    depthMax: 2,
+    describeRepeat: () => "a name appears twice",
+    createError: (problem) => new Error(problem),
+  });
+  if (!isLine(line)) throw new Error("it is not a valid receipt line");
+  return line;
+}
+
+/** `TakeoverAnswers.add` checks the fields. */
+function isLine(value: unknown): value is Line {
+  return typeof value === "object" && value !== null;
 }
 
 function isStartOfReceipt(bytes: Uint8Array): boolean {
@@ -256,6 +274,7 @@ export async function readReceipt(path: string): Promise<OracleTables | undefine
   return tables;
 }
 
+/** Returns the receipt in UTF-8. */
 async function readIfReceipt(path: string): Promise<Buffer | undefined> {
   let file: FileHandle;
   try {
@@ -267,9 +286,11 @@ async function readIfReceipt(path: string): Promise<Buffer | undefined> {
   try {
     const stats = await file.stat();
     if (!stats.isFile() || stats.size > BYTES_MAX) return undefined;
-    const start = Buffer.alloc(FORMAT_LINE.length);
+    const start = Buffer.alloc(2 * (FORMAT_LINE.length + 1));
     await file.read(start, 0, start.length, 0);
-    return start.toString() === FORMAT_LINE ? await file.readFile() : undefined;
+    const decoder = new TextDecoder(getBOMEncoding(start) ?? "utf-8");
+    if (!decoder.decode(start).startsWith(FORMAT_LINE)) return undefined;
+    return Buffer.from(decoder.decode(await file.readFile()));
   } finally {
     await file.close();
   }

@@ -8,7 +8,6 @@ const DEPTH_MAX = 8;
 export function parseJson(text: string): unknown {
   return readStrictJson(text, {
     depthMax: DEPTH_MAX,
-    tooDeep: `values are nested more than ${DEPTH_MAX} deep`,
     describeRepeat: (_, depth) => `this ${depth === 0 ? "user" : "field"} is listed twice`,
     createError: (problem, place) => invalidOption(`access rules, ${place}: ${problem}`),
   });

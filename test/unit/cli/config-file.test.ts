@@ -31,3 +31,23 @@ test.each(UNREADABLE)("%s is refused with the remedy", async (_, encode) => {
     message: expect.stringMatching(/node\.json [^:]+: save it as UTF-8$/),
   });
 });
+
+test.each(READABLE)("a repeated key in %s is refused with its line", async (_, encode) => {
+  const text = '{\r\n  "state-dir": "a",\r\n  "state\\u002ddir": "b"\r\n}\r\n';
+  await expect(stateDir(encode(text))).rejects.toMatchObject({
+    exitCode: 2,
+    message: `${path}, line 3, column 3: the key "state-dir" appears twice: remove one of them`,
+  });
+});
+
+test.each([
+  ['{"a": [{"s3cret": 1,\n"s3cret": 1}]}', ", line 2, column 1: this key appears twice"],
+  ["PASSWORD=s3cret\n", ", line 1, column 1: not valid JSON: expected a value"],
+  ['{\n"state-dir": s3cret}', ", line 2, column 14: not valid JSON: expected a value"],
+  ['{"state-dir": ["s3cret"]}', ': "state-dir" is an array, but must be a string'],
+  ['{"state-dir": {"password": "s3cret"}}', ': "state-dir" is an object, but must be a string'],
+])("the error for %j gives the place, but not the contents", async (text, message) => {
+  const refusal = stateDir(Buffer.from(text));
+  await expect(refusal).rejects.toThrow(path + message);
+  await expect(refusal).rejects.not.toThrow("s3cret");
+});

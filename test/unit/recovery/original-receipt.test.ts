@@ -93,3 +93,8 @@ test("a truncated receipt is refused", () => {
   const text = JSON.stringify(RECEIPT).slice(0, 300);
   expect(() => decodeReceipt("receipt", text)).toThrow("receipt is damaged or truncated: ");
 });
+
+test("a sequence that appears twice is refused, so that the lower value cannot win", () => {
+  const text = JSON.stringify(RECEIPT).replace('"orders":7', '"orders":7,\n"orders":1');
+  expect(() => decodeReceipt("receipt", text)).toThrow("line 2, column 1: this name appears twice");
+});

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { epoch } from "../../../src/lib/base/epoch.ts";
 import { Receipt, readReceipt } from "../../../src/recovery/rust/takeover-receipt.ts";
+import { READABLE } from "../../support/encodings.ts";
 
 function place(): string {
   const directory = mkdtempSync(join(tmpdir(), "receipt-"));
@@ -62,6 +63,19 @@ test("whatever a killed run has left, the next one continues, and names what was
     ]);
     expect([tables?.highWater, tables?.fence]).toEqual([70, epoch(3n << 96n)]);
   }
+});
+
+test.each(READABLE)("a copy in %s with CRLF gives the same state", async (_, encode) => {
+  const path = place();
+  const receipt = await Receipt.open(path);
+  await fill(receipt);
+  await receipt.close();
+  writeFileSync(path, encode(readFileSync(path, "utf8").replaceAll("\n", "\r\n")));
+  const tables = await readReceipt(path);
+  expect([...(tables?.sequences() ?? [])].map(([key, { next }]) => [key, next])).toEqual([
+    ["a", 5n],
+    ["Köln", 18446744073709551615n],
+  ]);
 });
 
 test("two runs cannot mix their answers", async () => {

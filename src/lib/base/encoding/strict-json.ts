@@ -6,12 +6,14 @@
 export interface JsonRules {
   /** How many arrays and objects may enclose a value. */
   readonly depthMax: number;
-  /** The problem to report for a deeper value. */
-  readonly tooDeep: string;
+  /** The problem to report for a deeper value, if it should not name `depthMax`. */
+  readonly tooDeep?: string;
   /** Returns the problem to report for a repeated name, in an object at `depth`. */
   readonly describeRepeat: (name: string, depth: number) => string;
   /** Returns the problem with a number that is written as `literal`, if any. */
   readonly findNumberProblem?: (literal: string, value: number) => string | undefined;
+  /** Whether each number is returned as the string that spells it, so that none is rounded. */
+  readonly keepsNumberLiterals?: boolean;
   /** @param place such as "line 1, column 7" */
   readonly createError: (problem: string, place: string) => Error;
 }
@@ -55,9 +57,10 @@ export function readStrictJson(text: string, rules: JsonRules): unknown {
     } catch {
       fail(`not valid JSON: expected ${expected}`, from);
     }
-    const problem =
-      typeof value === "number" ? rules.findNumberProblem?.(literal, value) : undefined;
-    return problem === undefined ? value : fail(problem, from);
+    if (typeof value !== "number") return value;
+    const problem = rules.findNumberProblem?.(literal, value);
+    if (problem !== undefined) fail(problem, from);
+    return rules.keepsNumberLiterals ? literal : value;
   }
 
   function readItems(end: string, readItem: () => void): void {
@@ -68,7 +71,9 @@ export function readStrictJson(text: string, rules: JsonRules): unknown {
   }
 
   function readValue(depth: number): unknown {
-    if (depth > rules.depthMax) fail(rules.tooDeep);
+    if (depth > rules.depthMax) {
+      fail(rules.tooDeep ?? `values are nested more than ${rules.depthMax} deep`);
+    }
     if (skip("[")) {
       const items: unknown[] = [];
       readItems("]", () => items.push(readValue(depth + 1)));

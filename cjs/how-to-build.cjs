@@ -7,8 +7,9 @@ const { join } = require("node:path");
 
 function howToBuild() {
   const root = join(__dirname, "..");
+  const escaped = process.platform === "win32" ? root : root.replace(/["$`\\]/g, "\\$&");
   return existsSync(join(root, "tsconfig.build.json"))
-    ? `tsoracle is not built. Build it: cd "${root}" && npm install`
+    ? `tsoracle is not built. Build it: cd "${escaped}" && npm install`
     : `tsoracle was installed from its source, but not built, because install scripts are off.
 Allow its script "prepare" and install it again. Or run "npm install && npm pack" in a checkout,
 and install the archive that this makes.`;

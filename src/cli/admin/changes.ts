@@ -2,9 +2,11 @@
  * The `tsoracle admin` commands that change the membership. A command exits with `EXIT.notApplied`
  * only if none of its requests has taken effect or can still do so.
  */
+
 import { messageOf, OracleError } from "../../lib/base/errors.ts";
 import { EXIT, ExitError } from "../../lib/base/exit-codes.ts";
 import type { NodeId } from "../../lib/base/ids.ts";
+import { quoteForShell } from "../../lib/base/shell.ts";
 import type { MemberChange } from "../../paxos/core/model/configuration.ts";
 import type { Answer, RefusalKind } from "../../paxos/joining/messages.ts";
 import { type AdminCluster, awaitView, RETRY_DELAY_MS } from "./cluster.ts";
@@ -38,7 +40,7 @@ export async function setAddress(
   await requestChange(cluster, { type: "set-address", id: node as NodeId, address }, view);
   if ((await fetchClusterId(cluster, address).catch(() => undefined)) === undefined) {
     cluster.report(
-      `node ${node} is not reachable at ${address} yet: start it with --peer-listen ${address}`,
+      `node ${node} is not reachable at ${address} yet: start it with --peer-listen ${quoteForShell(address)}`,
     );
   }
   return { value: { node, address }, line: `the peer address of node ${node} is now ${address}` };

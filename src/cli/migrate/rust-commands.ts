@@ -117,7 +117,7 @@ function formatSuggestion(
   flags: Iterable<readonly [string, string | undefined]>,
 ): string {
   const options = Array.from(flags, ([flag, value]) =>
-    value === undefined ? flag : `${flag} ${quoteForShell(value)}`,
+    (value === undefined ? [flag] : [flag, value]).map(quoteForShell).join(" "),
   );
   return `${why}:\n  ${["tsoracle", command, ...options].join(" ")}`;
 }

@@ -4,6 +4,7 @@
  */
 
 import { parseHostPort } from "../../lib/base/host-port.ts";
+import { quoteForShell } from "../../lib/base/shell.ts";
 import {
   ActivateFormatRequest,
   AddLearnerRequest,
@@ -136,13 +137,13 @@ function formatEndpoints({ members }: LogStatus): string {
 }
 
 function joinAddresses(addresses: readonly string[]): string {
-  return addresses.length === 0 ? "HOST:PORT,..." : addresses.join(",");
+  return addresses.length === 0 ? "HOST:PORT,..." : quoteForShell(addresses.join(","));
 }
 
 /** Returns an untrusted address if it is safe to show in a command line, or else a placeholder. */
 function sanitizeAddress(address: string): string {
   const isSafe = /^[\w.:[\]-]{1,261}$/.test(address);
-  return isSafe && parseHostPort(address).status === "valid" ? address : "HOST:PORT";
+  return isSafe && parseHostPort(address).status === "valid" ? quoteForShell(address) : "HOST:PORT";
 }
 
 function toLeaderFields({ leader }: LogStatus): {

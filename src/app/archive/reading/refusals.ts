@@ -1,5 +1,7 @@
 /** Explains why a cluster must not continue an archive, and what the operator can do. */
+
 import { unreachable } from "../../../lib/base/invariant.ts";
+import { quotePathForShell } from "../../../lib/base/shell.ts";
 import { counted } from "../../../lib/platform/format.ts";
 import type { FeedPosition } from "../../../machine/origins.ts";
 import type { Archive, Base } from "../files/bases.ts";
@@ -40,7 +42,7 @@ export function adviseOnRefusal(
     reason === "lost-changes"
       ? "Unless this is a drill, stop this cluster, and restore with all archives"
       : "Both clusters issue the same numbers, so stop the one that is not in production";
-  return `${first}: see docs/operations/application-recovery.md#if-a-node-refuses-its-archive. To give up what only the other cluster has, run \`tsoracle archive assign ${root} ${clusterId}\``;
+  return `${first}: see docs/operations/application-recovery.md#if-a-node-refuses-its-archive. To give up what only the other cluster has, run \`tsoracle archive assign ${quotePathForShell(root)} ${clusterId}\``;
 }
 
 /** Counts the changes after `known`, and lists the numbers of those that can be read. */

@@ -71,7 +71,7 @@ export class EtcdHistory {
     this.reads = [get(keys.leader), get(keys.fence), get(keys.head)];
     this.#members = members;
     this.#keys = keys;
-    this.flags = `--etcd-endpoints ${members.endpoints.join(",")} --etcd-prefix ${quoteForShell(keys.all.toString())}`;
+    this.flags = `--etcd-endpoints ${quoteForShell(members.endpoints.join(","))} --etcd-prefix ${quoteForShell(keys.all.toString())}`;
     const block = (reason: string): Promise<void> => this.#block(reason);
     this.#history = new CommitHistory({ store: "etcd", flags: this.flags, block });
   }

@@ -3,6 +3,7 @@
  * full stop.
  */
 
+import { quoteForShell, quoteOperandForShell } from "../../../lib/base/shell.ts";
 import { formatSize } from "../../../lib/platform/format.ts";
 import type { StoreMember, StoreWarning } from "../../../oracle/store-status.ts";
 import type { Holder } from "../shared/administration.ts";
@@ -65,7 +66,7 @@ function findHolderWarnings({ holder, leaderKey }: Findings): readonly StoreWarn
       ? {
           about: "import",
           problem: "no server can lead: an import into etcd is in progress or was interrupted",
-          advice: `If \`tsoracle import\` is not running, repeat it with the same file. To abandon the import, at the risk of reissuing numbers from that file, run: etcdctl del ${leaderKey}`,
+          advice: `If \`tsoracle import\` is not running, repeat it with the same file. To abandon the import, at the risk of reissuing numbers from that file, run: etcdctl del ${quoteOperandForShell(leaderKey)}`,
         }
       : {
           about: "set-back",
@@ -192,7 +193,7 @@ function warn(
 
 function adviseOnSpace(members: readonly StoreMember[], revision: bigint): string {
   const endpoints = members.map(({ endpoint }) => endpoint).join(",");
-  const defrag = `${PATIENT_ETCDCTL} --endpoints ${endpoints} defrag`;
+  const defrag = `${PATIENT_ETCDCTL} --endpoints ${quoteForShell(endpoints)} defrag`;
   const isSparse = members.every(
     ({ sizeBytes = 0, usedBytes = sizeBytes }) => usedBytes < SPARSE * sizeBytes,
   );

@@ -2,8 +2,10 @@
  * Detects and reads the data directory of a single Rust tsoracle server, before and after
  * `migration.ts` has converted it.
  */
+
 import { join } from "node:path";
 import { OracleError } from "../../../lib/base/errors.ts";
+import { quoteForShell } from "../../../lib/base/shell.ts";
 import { type DirectoryLock, type Disk, listIfExists } from "../../../lib/disk/disk.ts";
 import { holdFlock } from "../../../lib/disk/flock.ts";
 import { damaged } from "../../../lib/disk/recovery.ts";
@@ -101,7 +103,7 @@ export async function takenOverFiles(disk: Disk, directory: string): Promise<Rea
   if (stage === "absent") return NONE;
   if (stage === "taken-over") return TAKEN_OVER;
   throw wrong(
-    `${directory} contains the data of a Rust tsoracle server: run \`tsoracle serve file --state-dir ${directory}\` to take it over`,
+    `${directory} contains the data of a Rust tsoracle server: run \`tsoracle serve file --state-dir ${quoteForShell(directory)}\` to take it over`,
   );
 }
 

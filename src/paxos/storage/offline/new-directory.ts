@@ -71,17 +71,23 @@ export interface NewDirectory {
   readonly snapshots: AsyncIterable<GivenSnapshot> | Iterable<GivenSnapshot>;
 }
 
+interface Builder {
+  /** The command to rerun after an interruption, which is recorded in `INCOMPLETE`. */
+  readonly command: string;
+  /** The same command as releases up to 0.11.0 recorded it. */
+  readonly unquotedCommand?: string | undefined;
+}
+
 /**
  * Durably creates everything except `ENGINE`, and then verifies it as a starting node would. Files
  * left by an earlier run are deleted first. The caller must ensure that runs do not overlap.
- * @param command the command to rerun after an interruption, which is recorded in `INCOMPLETE`.
  * @throws OracleError TSO_WRONG_FORMAT if the directory is in use, contains other files, or was
  * left by another command; TSO_STORAGE.
  */
 export async function buildDirectory(
   disk: Disk,
   directory: string,
-  { command, ...content }: NewDirectory & { readonly command: string },
+  { command, unquotedCommand, ...content }: NewDirectory & Builder,
 ): Promise<void> {
   await guardStorage(directory, async () => {
     await disk.makeDirectory(directory);
@@ -89,11 +95,7 @@ export async function buildDirectory(
       throw new OracleError("TSO_WRONG_FORMAT", `${directory} already holds the data of a node`);
     }
     const parts = resolveLayout(directory);
-    await claimDirectory(
-      disk,
-      directory,
-      `This directory is not complete. Run again: ${command}\n`,
-    );
+    await claimDirectory(disk, directory, { command, unquotedCommand });
     await writeSnapshots(disk, parts, content);
     const journal = await writeLog(disk, parts, content);
     try {
@@ -154,16 +156,22 @@ async function deleteFiles(disk: Disk, { log, snapshots }: LogDirectory): Promis
 }
 
 /**
- * Stores `mark` in `INCOMPLETE`, or deletes the files of an earlier run that has stored it.
+ * Stores the command in `INCOMPLETE`, or deletes the files of an earlier run that has stored it.
  * @throws OracleError TSO_WRONG_FORMAT if another command was started here. That command may have
  * sealed its source since, in which case its files here are the only usable copy.
  */
-async function claimDirectory(disk: Disk, directory: string, mark: string): Promise<void> {
+async function claimDirectory(
+  disk: Disk,
+  directory: string,
+  { command, unquotedCommand = command }: Builder,
+): Promise<void> {
+  const formatMark = (text: string) => `This directory is not complete. Run again: ${text}\n`;
+  const mark = formatMark(command);
   const path = join(directory, INCOMPLETE);
   const names = await listIfExists(disk, directory);
   const found = await readIncompletion(disk, directory, names);
   if (found.status === "building") {
-    if (found.line !== mark) {
+    if (found.line !== mark && found.line !== formatMark(unquotedCommand)) {
       throw new OracleError("TSO_WRONG_FORMAT", `${path}: ${found.line.trim()}`);
     }
     await disk.syncDirectory(directory); // an interrupted run may not have synced it

@@ -117,22 +117,27 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("PostgreSQL", () => {
       ["postgres", "", true],
       ["plain", "", false],
       ["postgres", "sslmode=disable", false],
-      ["postgres", "sslmode=require", true],
+      ["postgres", "sslmode=no-verify", true],
+      ["postgres", `sslmode=require&sslrootcert=${locatePem("authority.pem")}`, true],
       ["postgres", `sslmode=verify-full&sslrootcert=${locatePem("authority.pem")}`, true],
-      ["client", `sslcert=${locatePem("client.pem")}&sslkey=${locatePem("client.key")}`, true],
-      ["ann", "channel_binding=require", true],
+      [
+        "client",
+        `sslmode=no-verify&sslcert=${locatePem("client.pem")}&sslkey=${locatePem("client.key")}`,
+        true,
+      ],
+      ["ann", "sslmode=no-verify&channel_binding=require", true],
     ])("%s connects with %j", async (user, query, expected) => {
       const url = `${urlOf([server], { user, password: PASSWORD })}?${query}`;
       expect(await isEncrypted(connect(url))).toBe(expected);
     });
 
     test.each([
-      ["plain", "sslmode=require", "pg_hba.conf"],
+      ["plain", "sslmode=no-verify", "pg_hba.conf"],
       ["postgres", "sslmode=verify-full", "certificate"],
       ["postgres", `sslrootcert=${locatePem("nodes/authority.pem")}`, "certificate"],
       ["postgres", "sslrootcert=/nowhere", "/nowhere"],
       ["postgres", `sslrootcert=${locatePem("README.md")}`, "not a PEM file"],
-      ["postgres", "channel_binding=require", "channel_binding"],
+      ["postgres", "sslmode=no-verify&channel_binding=require", "channel_binding is require"],
     ])("%s is refused with %j", async (user, query, reason) => {
       const connections = connect(`${urlOf([server], { user })}?${query}`);
       await expect(isEncrypted(connections)).rejects.toMatchObject(permanent(reason));
@@ -182,7 +187,7 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("PostgreSQL", () => {
       const port = await reservePort();
       await once(proxy.listen(port, "127.0.0.1"), "listening");
       onTestFinished(() => void proxy.close());
-      const url = `${server.url}?port=${port}&sslnegotiation=direct&fallback_application_name=x`;
+      const url = `${server.url}?port=${port}&sslmode=no-verify&sslnegotiation=direct&fallback_application_name=x`;
       expect(await ask(connect(url), "show application_name")).toBe("x");
     });
 

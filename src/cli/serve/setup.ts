@@ -3,6 +3,7 @@
 import { messageOf } from "../../lib/base/errors.ts";
 import { ExitError } from "../../lib/base/exit-codes.ts";
 import type { Logger } from "../../lib/base/logger.ts";
+import { checkClientPorts } from "../../lib/net/port-protection.ts";
 import { reloadCertificates } from "../../lib/net/renewal.ts";
 import type { ReloadableTls } from "../../lib/net/tls-files.ts";
 import type { MonitoringPort } from "../../server/monitoring/port.ts";
@@ -25,7 +26,10 @@ export interface Setup {
   readonly logger: Logger;
 }
 
-/** Opens the log, the credentials and the monitoring port for the duration of `run`. */
+/**
+ * Opens the log, the credentials and the monitoring port for the duration of `run`.
+ * @throws OracleError TSO_INVALID_OPTION, without calling `run`, if a port would be open to anyone
+ */
 export async function withSetup(
   flags: ServeFlags,
   run: (setup: Setup) => Promise<void>,
@@ -34,6 +38,7 @@ export async function withSetup(
   const logger = createLogger(flags.log.level, flags.log.ignored);
   onReloadSignal(() => void reloadCertificates(logger));
   const tls = await readTls(flags);
+  checkClientPorts({ ...flags, tls: tls?.tls }, "command");
   const access =
     flags.access === undefined ? undefined : await watchAccessFile(flags.access, logger);
   const monitoring = await openMonitoring(flags, logger);

@@ -78,12 +78,13 @@ function expectSecondFolder(server: Running): Promise<void> {
 
 describe("a start that is not a trial creates nothing", () => {
   const NO_DATA = ["has no data", "tsoracle init"];
+  const WAIVER = { TSORACLE_ALLOW_UNAUTHENTICATED_CALLS: "true" };
   test.each<[string, readonly string[], Variables, readonly string[]]>([
     ["a named directory", ["--state-dir", DATA], {}, NO_DATA],
     ["a configuration file", ["--config", "../config.json"], {}, NO_DATA],
     ["--require-data", ["--require-data", "--init"], {}, NO_DATA],
-    ["an open client port", ["--listen", "0.0.0.0:0"], {}, NO_DATA],
-    ["an open HTTP port", ["--http-listen", "0.0.0.0:0"], {}, NO_DATA],
+    ["an open client port", ["--listen", "0.0.0.0:0"], WAIVER, NO_DATA],
+    ["an open HTTP port", ["--http-listen", "0.0.0.0:0"], WAIVER, NO_DATA],
     ["a node's directory", [], { TSORACLE_DATA_DIR: "d" }, ["TSORACLE_DATA_DIR", "serve paxos"]],
     ["a lost URL", [], { TSORACLE_POSTGRES_URL: "" }, ["TSORACLE_POSTGRES_URL", "serve postgres"]],
     ["a line break", [], { TSORACLE_STATE_DIR: "data\r" }, ['data\\r" has no data']],

@@ -35,7 +35,8 @@ describe.each(["builtin", "grpc-js"] as const)("the %s transport", (implementati
     ["[0:0::1]", undefined],
     ["[::1%1]", undefined],
   ])("listens and dials at the host %s", async (host, tls) => {
-    const { one, two } = await connect({ listen: `${host}:0`, tls }, (port) => `${host}:${port}`);
+    const options = { listen: `${host}:0`, tls, allowInsecurePeer: host === "127.1" };
+    const { one, two } = await connect(options, (port) => `${host}:${port}`);
     expect(two.address.replace(/\d+$/, "")).toBe(`${host}:`);
     await vi.waitFor(() => expect(one.links()[0]?.open).toHaveLength(3), WAIT);
   });

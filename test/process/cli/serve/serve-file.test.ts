@@ -252,6 +252,7 @@ describe.concurrent("one directory, one server", () => {
       expect(await ask(first, "seq", "next", "a")).toMatchObject({ code: 0 });
       const second = processes.start(["--listen", "0.0.0.0:0", "--state-dir", directory], {
         wrapper: ["unshare", "--net"],
+        env: { TSORACLE_ALLOW_UNAUTHENTICATED_CALLS: "true" },
       });
       expect(await Promise.race([second.ended, second.serving()])).toMatchObject({
         code: 1,

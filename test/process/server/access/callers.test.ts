@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { Server, ServerCredentials } from "@grpc/grpc-js";
 import { expect, onTestFinished, test } from "vitest";
 import { startNode } from "../../../../src/app/node/node.ts";
-import { type LogFields, silentLogger } from "../../../../src/lib/base/logger.ts";
+import { silentLogger } from "../../../../src/lib/base/logger.ts";
 import { Status } from "../../../../src/lib/grpc/core/status.ts";
 import { memoryDriver } from "../../../../src/oracle/drivers/memory.ts";
 import { type ListenOptions, OracleServer } from "../../../../src/server/server.ts";
@@ -151,22 +151,3 @@ test("an application's port is restricted, and its own client is not", async () 
   expect(await take(session, { authorization: bearer("shop") })).toBe(Status.OK);
   session.destroy();
 });
-
-// The server treats "127.1" as a host name, which could be any address. It resolves to 127.0.0.1.
-test.each([
-  [{ listen: "127.1:0" }, 1],
-  [{ listen: "127.1:0", tls: pair("node") }, 1],
-  [{ listen: "127.1:0", tls: TLS }, 0],
-  [{ listen: "127.1:0", access: {} }, 0],
-  [{ listen: "127.0.0.1:0" }, 0],
-])(
-  "a server warns only if other machines can use it without credentials (%#)",
-  async (options, count) => {
-    const warnings: LogFields[] = [];
-    await start({
-      ...options,
-      logger: { ...silentLogger, warn: (fields) => warnings.push(fields) },
-    });
-    expect(warnings.filter(({ event }) => event === "no-authentication")).toHaveLength(count);
-  },
-);

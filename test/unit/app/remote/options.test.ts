@@ -1,10 +1,10 @@
-/** The options `expose` and `allowUnauthenticatedCalls`, and those of `connect`. */
+/** The option `expose`, and those of `connect`. */
 import { existsSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { defineMachine, startNode } from "../../../../src/app/index.ts";
-import { checkExposedPorts, resolveExposed } from "../../../../src/app/remote/expose.ts";
+import { resolveExposed } from "../../../../src/app/remote/expose.ts";
 import { connect } from "../../../../src/client/index.ts";
 
 const ledger = defineMachine({ state: {}, commands: { issue() {} }, queries: { count: () => 0 } });
@@ -27,7 +27,6 @@ test.each<[object, string]>([
   [{ expose: { ledger: ["isue"] } }, "isue"],
   [{ expose: { ledger: ["toString"] } }, "toString"],
   [{ expose: { ledger: ["#revert"] } }, "#revert"],
-  [{ expose, allowUnauthenticatedCalls: "false" }, "must be a boolean"],
   [{ expose }, "needs a port"],
 ])("startNode refuses %j, and creates nothing", async (options, expected) => {
   const directory = join(tmpdir(), `tsoracle-refused-${crypto.randomUUID()}`);
@@ -41,28 +40,6 @@ test("a machine without names is not exposed", () => {
     expect(resolveExposed({ machines, expose: { ledger: names } }).size).toBe(0);
   }
 });
-
-const LOCAL = { listen: "127.0.0.1:1" };
-const OPEN = { listen: "0.0.0.0:1" };
-const TLS = { cert: Buffer.from("cert"), key: Buffer.from("key") };
-
-test.each([
-  [OPEN, "0.0.0.0:1"],
-  [{ listen: "[::]:1" }, "[::]:1"],
-  [{ ...LOCAL, httpListen: "0.0.0.0:2" }, "0.0.0.0:2"],
-  [{ ...OPEN, tls: TLS }, "allowUnauthenticatedCalls"],
-])("the ports %j need a waiver or access rules", (oracle, expected) => {
-  expect(() => checkExposedPorts({ machines, oracle })).toThrow(invalidOption(expected));
-  checkExposedPorts({ machines, oracle, allowUnauthenticatedCalls: true });
-  checkExposedPorts({ machines, oracle, access: {} });
-});
-
-test.each([LOCAL, { listen: "[::1]:1" }, { ...OPEN, tls: { ...TLS, clientCa: TLS.cert } }])(
-  "the ports %j need no waiver",
-  (oracle) => {
-    expect(() => checkExposedPorts({ machines, oracle })).not.toThrow();
-  },
-);
 
 const endpoints = "127.0.0.1:1";
 

@@ -14,6 +14,8 @@ const ADDRESS = /[\w.-]+:\d{4,5}\b/g;
 export class SampleProject {
   /** The real address for each of the manual's. An address that is missing gets a free port. */
   readonly addresses = new Map<string, string>();
+  /** The environment of `command`, `runCommand` and `waitForLeader`. */
+  readonly commandVariables: Record<string, string> = {};
   readonly directory: string;
   readonly #processes: Processes;
   #programs = 0;
@@ -93,7 +95,8 @@ export class SampleProject {
 
   /** Runs a `tsoracle` command, which may fail. */
   async runCommand(line: string): Promise<Ended> {
-    return runInProcess((await this.localize(line)).split(" "), { cwd: this.directory });
+    const args = (await this.localize(line)).split(" ");
+    return runInProcess(args, { cwd: this.directory, env: this.commandVariables });
   }
 }
 

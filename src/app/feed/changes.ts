@@ -1,7 +1,9 @@
 /** Reads the change feed from this node's replica. A consumer holds only its cursor. */
+
 import { inspect } from "node:util";
-import type { CallLimits, CallOptions } from "../../client/limits.ts";
+import { CALL_OPTIONS, type CallLimits, type CallOptions } from "../../client/limits.ts";
 import { OracleError } from "../../lib/base/errors.ts";
+import { refuseUnknownCallOptions } from "../../lib/base/known-options.ts";
 import type { Definition, StateDeclaration, TableDeclaration } from "../../machine/definition.ts";
 import {
   formatCursor,
@@ -81,19 +83,17 @@ export interface ChangesOptions extends CallOptions {
   readonly migrations?: "throw" | "skip" | undefined;
 }
 
+const CHANGES_OPTIONS = { ...CALL_OPTIONS, after: true, migrations: true };
+
 /** @throws OracleError TSO_INVALID_ARGUMENT */
 export function checkChangesOptions(options: ChangesOptions = {}): void {
-  const { after, migrations = "throw" } = options;
-  // A mere warning would deliver every change again.
-  const isCursor = (value: unknown) => parseCursor(Object(value).cursor ?? value) !== undefined;
-  const misnamed = Object.entries(options).find(([, value]) => !after && isCursor(value));
-  const name = "cursor" in options ? "cursor" : misnamed?.[0];
-  if (name !== undefined) {
-    throw new OracleError(
-      "TSO_INVALID_ARGUMENT",
-      `changes takes its cursor as { after: cursor }, and has no option ${name}`,
-    );
-  }
+  refuseUnknownCallOptions(
+    "changes",
+    options,
+    CHANGES_OPTIONS,
+    () => "It takes deadlineMs, signal, migrations, and its cursor as { after: cursor }",
+  );
+  const { migrations = "throw" } = options;
   if (migrations !== "throw" && migrations !== "skip") {
     throw new OracleError(
       "TSO_INVALID_ARGUMENT",

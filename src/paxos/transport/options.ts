@@ -1,4 +1,4 @@
-import { invalidOption } from "../../lib/base/errors.ts";
+import { type OptionNames, refuseUnknownOptions } from "../../lib/base/known-options.ts";
 import { integerOption } from "../../lib/base/options.ts";
 import { HOUR_MS } from "../../lib/platform/format.ts";
 
@@ -96,6 +96,8 @@ export type PeerTransportOptions = {
   readonly [Name in keyof PeerTransportSettings]?: number | undefined;
 };
 
+export const PEER_TRANSPORT_OPTIONS: OptionNames<PeerTransportOptions> = DEFAULTS;
+
 const GIB = 1024 * MIB;
 
 /**
@@ -107,14 +109,10 @@ export function resolvePeerTransportOptions(
   options: PeerTransportOptions = {},
   defaults: PeerTransportOptions = {},
 ): PeerTransportSettings {
+  refuseUnknownOptions("a peer transport", options, DEFAULTS);
   const resolved: Record<keyof PeerTransportSettings, number> = { ...DEFAULTS };
   for (const [name, value] of [...Object.entries(defaults), ...Object.entries(options)]) {
-    if (!isName(name)) {
-      throw invalidOption(
-        `${name} is not an option of a peer transport; the options are ${Object.keys(DEFAULTS).join(", ")}`,
-      );
-    }
-    if (value !== undefined) resolved[name] = value;
+    if (isName(name) && value !== undefined) resolved[name] = value;
   }
   const check = (name: keyof PeerTransportSettings, from: number, through: number): void => {
     integerOption(name, resolved[name], { from, through });

@@ -2,6 +2,7 @@
  * Failure schedules, which specify the failure to inject at each failpoint and when to inject it. A
  * schedule is a list or a string. A `FailurePlan` consults it whenever a failpoint is reached.
  */
+
 import { OracleError } from "../../lib/base/errors.ts";
 import {
   FAILPOINT_SITES,
@@ -9,6 +10,7 @@ import {
   type FailpointName,
   type FailpointSite,
 } from "../../lib/base/failpoint-sites.ts";
+import { refuseUnknownCallOptions } from "../../lib/base/known-options.ts";
 import { createPrng, type Prng } from "../../lib/base/prng.ts";
 
 /** A failure to inject. Without `nth` or `chance`, it happens every time the site is reached. */
@@ -77,6 +79,14 @@ function parseWhen(when: string | undefined): Pick<ScheduledFailure, "nth" | "ch
 
 /** @throws OracleError TSO_INVALID_ARGUMENT */
 function checkFailure(failure: ScheduledFailure): ScheduledFailure {
+  refuseUnknownCallOptions("a scheduled failure", failure, {
+    site: true,
+    action: true,
+    code: true,
+    ms: true,
+    nth: true,
+    chance: true,
+  });
   const { site, action, code, ms, nth, chance } = failure;
   const known: FailpointSite | undefined = Object.hasOwn(FAILPOINT_SITES, site)
     ? FAILPOINT_SITES[site]

@@ -1,5 +1,7 @@
 /** The options of `postgresTable`. */
+
 import { invalidOption } from "../../../lib/base/errors.ts";
+import { refuseUnknownOptions } from "../../../lib/base/known-options.ts";
 import { requireMethods } from "../../../lib/base/options.ts";
 import { show } from "../rows.ts";
 
@@ -52,8 +54,8 @@ const NAME_BYTES_MAX = 63;
 
 /** @throws OracleError TSO_INVALID_OPTION */
 export function checkTableOptions(options: PostgresTableOptions): void {
-  refuseUnknown("postgresTable's argument", options, ["pool", "name", "columns"]);
-  const { pool, name, columns = {} } = options;
+  refuseUnknownOptions("postgresTable", options, { pool: true, name: true, columns: true });
+  const { pool, name, columns = {} } = options ?? {};
   requireMethods("pool", pool, ["query"], "a pg.Pool");
   if (typeof pool.totalCount !== "number") {
     throw invalidOption(
@@ -64,21 +66,15 @@ export function checkTableOptions(options: PostgresTableOptions): void {
     throw invalidOption(`name is ${show(name)}, but must be NAME or SCHEMA.NAME`);
   }
   for (const part of name.split(".")) checkName("name", part);
-  refuseUnknown("columns", columns, ["id", "key", "number", "createdAt", "posted"]);
+  refuseUnknownOptions("columns", columns, {
+    id: true,
+    key: true,
+    number: true,
+    createdAt: true,
+    posted: true,
+  });
   for (const [role, column] of Object.entries(columns)) {
     if (column !== undefined) checkName(`columns.${role}`, column);
-  }
-}
-
-/** A warning is not enough: if `posted` were misspelled, every draft would receive a number. */
-function refuseUnknown(owner: string, fields: unknown, known: readonly string[]): void {
-  const expected = `{ ${known.join(", ")} }`;
-  if (typeof fields !== "object" || fields === null) {
-    throw invalidOption(`${owner} is ${show(fields)}, but must be ${expected}`);
-  }
-  const unknown = Object.keys(fields).find((name) => !known.includes(name));
-  if (unknown !== undefined) {
-    throw invalidOption(`${owner} has the unknown field ${show(unknown)}, but must be ${expected}`);
   }
 }
 

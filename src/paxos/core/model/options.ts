@@ -1,4 +1,4 @@
-import { OracleError } from "../../../lib/base/errors.ts";
+import { refuseUnknownOptions } from "../../../lib/base/known-options.ts";
 import { integerOption } from "../../../lib/base/options.ts";
 import { PAYLOAD_BYTES_MAX, RECORD_OVERHEAD } from "./entry.ts";
 
@@ -234,17 +234,10 @@ const RANGES: {
 export function resolveCoreOptions(
   options: { readonly [Name in keyof CoreOptions]?: number | undefined } = {},
 ): CoreOptions {
+  checkCoreNames(options);
   const resolved: Record<keyof CoreOptions, number> = { ...DEFAULTS };
-  for (const [name, value] of Object.entries(options)) {
-    if (!isName(name)) {
-      throw new OracleError(
-        "TSO_INVALID_OPTION",
-        `${name} is not an option of the log; the options are ${Object.keys(DEFAULTS).join(", ")}`,
-      );
-    }
-    if (value !== undefined) resolved[name] = value;
-  }
   for (const name of Object.keys(DEFAULTS).filter(isName)) {
+    if (options[name] !== undefined) resolved[name] = options[name];
     atLeast(resolved, name, RANGES[name]?.from ?? 1);
   }
   // A follower must not campaign before it can notice that its leader is gone.
@@ -260,6 +253,11 @@ export function resolveCoreOptions(
   atLeast(resolved, "maxProposals", resolved.maxUncommittedEntries);
   atLeast(resolved, "snapshotWindowBytes", resolved.snapshotChunkBytes);
   return resolved;
+}
+
+/** @throws OracleError TSO_INVALID_OPTION */
+export function checkCoreNames(options: object | undefined): void {
+  refuseUnknownOptions("core", options, DEFAULTS);
 }
 
 function isName(name: string): name is keyof CoreOptions {

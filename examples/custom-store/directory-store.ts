@@ -29,7 +29,7 @@ export async function directoryStore(directory: string): Promise<FencedStore> {
     const temporary = `${directory}/${randomUUID()}.tmp`;
     const encoded = Buffer.from(changesCodec.encode(changes)).toString("base64");
     const content = JSON.stringify({ fence: String(fence), changes: encoded });
-    await writeFile(temporary, content, { flush: true });
+    await writeFile(temporary, content, { mode: 0o660, flush: true });
     try {
       await link(temporary, path(file));
     } catch (error) {

@@ -21,7 +21,7 @@ for (const [key, line] of restored) {
 const created = [...latest]
   .filter(([key]) => !restored.has(key))
   .map(([, line]) => `{"table":"${table}","create":true,${line.slice(1)}`);
-mkdirSync(table);
+mkdirSync(table, { mode: 0o770 });
 for (let at = 0; at < created.length; at += ROWS_MAX) {
   writeFileSync(`${table}/${at}.jsonl`, created.slice(at, at + ROWS_MAX).join("\n"));
 }

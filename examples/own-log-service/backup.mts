@@ -13,6 +13,6 @@ const [file] = process.argv.slice(2);
 if (!file) throw new Error("usage: backup.mts NEW_FILE");
 const { machine } = embedMachines({ ledger });
 const log = await openHostLog({ backend, machine, node: 100, electionTimeoutMs: Infinity });
-await writeFile(file, await log.backup(), { flag: "wx", flush: true });
+await writeFile(file, await log.backup(), { flag: "wx", mode: 0o660, flush: true });
 await log.close();
 await backend.close();

@@ -8,5 +8,5 @@ import { backend } from "./settings.mts";
 
 const snapshot = await backend.loadSnapshot();
 if (snapshot === undefined) throw new Error("this storage has no snapshot");
-await writeFile("newest.snapshot", snapshot, { flag: "wx" });
+await writeFile("newest.snapshot", snapshot, { flag: "wx", mode: 0o660 });
 await backend.close();

@@ -4,6 +4,7 @@ import type { Command } from "commander";
 import { messageOf } from "../lib/base/errors.ts";
 import { usageError } from "../lib/base/exit-codes.ts";
 import { isErrno } from "../lib/disk/disk.ts";
+import { PRIVATE_FILE_MODE } from "../lib/disk/modes.ts";
 import { print } from "./io/print.ts";
 
 const HELP = `
@@ -41,7 +42,7 @@ export function addToken(program: Command): void {
 async function writeToken(path: string, token: string): Promise<void> {
   if (path === "-") throw usageError("--out must be a file: omit it to print the token");
   try {
-    await writeFile(path, `${token}\n`, { flag: "wx", mode: 0o600, flush: true });
+    await writeFile(path, `${token}\n`, { flag: "wx", mode: PRIVATE_FILE_MODE, flush: true });
   } catch (error) {
     throw usageError(
       isErrno(error, "EEXIST")

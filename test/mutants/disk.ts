@@ -9,6 +9,7 @@ const WAL = ["test/sim/paxos/wal-replay.property.test.ts"] as const;
 const STRACE = ["test/process/lib/disk/durability-strace.test.ts"] as const;
 const ENGINE_FLUSHES = ["test/process/lib/disk/engine-flushes.test.ts"] as const;
 const LOCK_INSIDE = ["test/process/lib/disk/lock-inside.test.ts"] as const;
+const MODES = ["test/process/lib/disk/modes.test.ts"] as const;
 
 export const DISK_MUTANTS: readonly Mutant[] = [
   {
@@ -327,5 +328,23 @@ return this.#publish(unfinished, path);`,
       },
     ],
     tests: JOURNAL,
+  },
+  {
+    name: "disk: other users can read new files",
+    edits: [
+      { file: "src/lib/disk/modes.ts", find: "FILE_MODE = 0o660", replace: "FILE_MODE = 0o666" },
+    ],
+    tests: MODES,
+  },
+  {
+    name: "disk: other users can enter an existing RocksDB directory",
+    edits: [
+      {
+        file: "src/paxos/storage/rocksdb.ts",
+        find: "if (!(await closeToOthers(log))) await closeToOthers(database);",
+        replace: "",
+      },
+    ],
+    tests: MODES,
   },
 ];

@@ -8,6 +8,7 @@ import { quoteForShell } from "../../lib/base/shell.ts";
 import { listIfExists } from "../../lib/disk/disk.ts";
 import { NEW_CLUSTER, WAITING } from "../../lib/disk/foreign-files.ts";
 import { nodeDisk } from "../../lib/disk/node-disk.ts";
+import { guardStorage } from "../../lib/disk/storage-error.ts";
 import { ENGINE } from "../../paxos/storage/directory.ts";
 import { FoundingPermit } from "../../paxos/storage/founding-permit.ts";
 
@@ -20,8 +21,9 @@ export async function isFirstRun(directory: string, names: readonly string[]): P
   return (await listNode(directory, FOUNDER)).every((name) => name === NEW_CLUSTER);
 }
 
-export function permitFounding(directory: string): Promise<void> {
-  return new FoundingPermit(nodeDisk, join(directory, FOUNDER)).give();
+export async function permitFounding(directory: string): Promise<void> {
+  await guardStorage(directory, () => nodeDisk.makeDirectory(directory));
+  await new FoundingPermit(nodeDisk, join(directory, FOUNDER)).give();
 }
 
 /** @throws NoData if no node has data or the permit, because all three would wait forever */

@@ -10,6 +10,7 @@ import { isDeepStrictEqual } from "node:util";
 import { messageOf, OracleError } from "../../lib/base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../lib/base/exit-codes.ts";
 import { isErrno, listIfExists } from "../../lib/disk/disk.ts";
+import { FILE_MODE } from "../../lib/disk/modes.ts";
 import { nodeDisk } from "../../lib/disk/node-disk.ts";
 import { isFirstRun, permitFounding } from "./founding.ts";
 
@@ -72,11 +73,10 @@ export async function planCluster(
  * data cannot be used without them.
  */
 async function writePorts(directory: string, ports: Ports): Promise<void> {
-  await nodeDisk.makeDirectory(directory);
   const path = join(directory, FILE);
   const unfinished = join(directory, UNFINISHED);
   try {
-    await writeFile(unfinished, `${JSON.stringify(ports)}\n`, { flush: true });
+    await writeFile(unfinished, `${JSON.stringify(ports)}\n`, { mode: FILE_MODE, flush: true });
     await rename(unfinished, path);
     await nodeDisk.syncDirectory(directory);
   } catch (error) {

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { EXIT, ExitError } from "../../lib/base/exit-codes.ts";
+import { closeToOthers, FILE_MODE } from "../../lib/disk/modes.ts";
 import { pause } from "../../lib/platform/timers.ts";
 import { onReloadSignal, onStopSignals } from "../io/signals.ts";
 import { printLine } from "../io/standard-streams.ts";
@@ -78,6 +79,7 @@ class ClusterSupervisor {
 
   async run(): Promise<void> {
     printLine(`three nodes with their data in ${this.#plan.directory}\n`);
+    for (const id of IDS) await closeToOthers(this.#logPath(id));
     const running = IDS.map((id) => this.#keepRunning(id));
     try {
       await Promise.all(running);
@@ -155,7 +157,7 @@ class ClusterSupervisor {
     if (electionTimeout !== undefined) {
       args.push("--election-timeout", formatDuration(electionTimeout));
     }
-    const log = openSync(this.#logPath(id), "a");
+    const log = openSync(this.#logPath(id), "a", FILE_MODE);
     const node = spawn(
       process.execPath,
       ["--import", STOP_WITH_PARENT, COMMAND, "serve", "paxos", ...args],

@@ -12,6 +12,7 @@ import { homedir } from "node:os";
 import { isAbsolute, join } from "node:path";
 import { checkHostPort, formatHostPort, isWildcardHost } from "../../lib/base/host-port.ts";
 import { isLocked } from "../../lib/disk/lock.ts";
+import { PRIVATE_DIRECTORY_MODE, PRIVATE_FILE_MODE } from "../../lib/disk/modes.ts";
 import { nodeDisk } from "../../lib/disk/node-disk.ts";
 import { hasSegments } from "../../lib/disk/recovery.ts";
 import { isLoopbackHost } from "../../lib/net/loopback.ts";
@@ -60,9 +61,12 @@ export async function readRecord(): Promise<readonly Entry[]> {
 /** Adds or replaces entries of one directory. Rejects if the record cannot be written. */
 export async function writeRecord(entries: readonly Entry[]): Promise<void> {
   for (const entry of entries) {
-    await mkdir(locateRecord(), { recursive: true, mode: 0o700 });
+    await mkdir(locateRecord(), { recursive: true, mode: PRIVATE_DIRECTORY_MODE });
     const path = locateEntry(entry);
-    await writeFile(`${path}.tmp`, `${JSON.stringify(entry)}\n`, { flush: true });
+    await writeFile(`${path}.tmp`, `${JSON.stringify(entry)}\n`, {
+      mode: PRIVATE_FILE_MODE,
+      flush: true,
+    });
     await rename(`${path}.tmp`, path);
   }
   await trimRecord(entries.map(({ directory }) => directory));

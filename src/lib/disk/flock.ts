@@ -5,8 +5,10 @@
  * reason.
  */
 import { spawn } from "node:child_process";
+import { writeFile } from "node:fs/promises";
 import { OracleError } from "../base/errors.ts";
 import { type DirectoryLock, isErrno } from "./disk.ts";
+import { FILE_MODE } from "./modes.ts";
 
 /** The command responds immediately unless the file system hangs. */
 const TIMEOUT_MS = 10_000;
@@ -18,7 +20,9 @@ const HELD = 1;
  * @throws OracleError TSO_LOCKED if another process holds the lock; TSO_STORAGE if locking fails
  * for another reason, such as a missing `flock` command.
  */
-export function holdFlock(path: string): Promise<DirectoryLock> {
+export async function holdFlock(path: string): Promise<DirectoryLock> {
+  // `flock` would create a file that every user can lock. It reports why the file cannot be opened.
+  await writeFile(path, "", { flag: "wx", mode: FILE_MODE }).catch(() => undefined);
   return new Promise((resolve, reject) => {
     const refuse = (code: "TSO_LOCKED" | "TSO_STORAGE", reason: string): void =>
       reject(new OracleError(code, reason));

@@ -135,6 +135,7 @@ export async function openJournal(options: JournalOpening): Promise<Journal> {
       if (segments.length === 0) {
         throw new OracleError("TSO_WRONG_FORMAT", `${directory} contains no journal`);
       }
+      await disk.closeFilesToOthers?.(directory);
       const recovered = await replayAll(options, segments);
       const { newest, before, lastSegment, storageId } = recovered;
       // A killed process may have left a segment whose directory entry is not durable. If only the

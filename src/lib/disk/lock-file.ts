@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { OracleError } from "../base/errors.ts";
 import { type DirectoryLock, isErrno } from "./disk.ts";
 import { createLockedError } from "./lock-holder.ts";
+import { FILE_MODE } from "./modes.ts";
 
 /** The flags of an exclusive open, for which Node has no names, and its error if the file is held. */
 const EXCLUSIVE = {
@@ -62,7 +63,11 @@ async function openExclusively(
 ): Promise<FileHandle | undefined> {
   const { flags, held } = EXCLUSIVE[platform];
   try {
-    return await open(join(directory, "LOCK"), constants.O_RDWR | constants.O_CREAT | flags);
+    return await open(
+      join(directory, "LOCK"),
+      constants.O_RDWR | constants.O_CREAT | flags,
+      FILE_MODE,
+    );
   } catch (error) {
     if (isErrno(error, held)) return undefined;
     throw error;

@@ -72,7 +72,8 @@ export class LockSocket {
       try {
         await listen(server, join(place, unfinished));
         server.unref();
-        // Allow other users' processes to connect. Some file systems do not support modes.
+        // Whoever can enter the directory must be able to connect, or a killed process of root's would
+        // lock the service out. A connection reveals nothing. Some file systems do not support modes.
         await chmod(join(place, unfinished), 0o666).catch(() => undefined);
         await rename(join(place, unfinished), join(place, name));
       } catch (error) {

@@ -13,6 +13,7 @@ import { messageOf, OracleError } from "../../lib/base/errors.ts";
 import { EXIT, ExitError } from "../../lib/base/exit-codes.ts";
 import { isErrno } from "../../lib/disk/disk.ts";
 import { flushData } from "../../lib/disk/flush.ts";
+import { closeToOthers, FILE_MODE } from "../../lib/disk/modes.ts";
 import { nodeDisk } from "../../lib/disk/node-disk.ts";
 import { DEFAULT_LIMITS } from "../../oracle/rules/limits.ts";
 import { isSequenceKey } from "../../oracle/rules/sequence.ts";
@@ -125,13 +126,14 @@ export class Receipt {
 
   /** Creates the file, or resumes the file of an earlier run. */
   static async open(path: string): Promise<Receipt> {
-    const file = await open(path, "a+").catch((error: unknown) => {
+    const file = await open(path, "a+", FILE_MODE).catch((error: unknown) => {
       throw new ExitError(EXIT.failed, `cannot write ${path}: ${messageOf(error)}`);
     });
     try {
       const { mtimeMs } = await file.stat();
       const bytes = await file.readFile();
       const found = readLines(path, bytes);
+      await closeToOthers(path);
       // Remove a partial line that a killed run left behind.
       if (found.bytes < bytes.length) await file.truncate(found.bytes);
       const receipt = new Receipt(path, file, found, found.bytes === 0 ? undefined : mtimeMs);

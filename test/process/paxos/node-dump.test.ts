@@ -3,7 +3,7 @@
  * it.
  */
 import { spawnSync } from "node:child_process";
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
@@ -50,6 +50,10 @@ function replay(file: string) {
     },
   );
 }
+
+test("its dump is closed to other users", () => {
+  expect(statSync(dump).mode & 0o007).toBe(0);
+});
 
 test("its dump replays to the same final state", () => {
   const { status, stdout, stderr } = replay(dump);

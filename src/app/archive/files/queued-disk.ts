@@ -74,7 +74,8 @@ export function createQueuedDisk(disk: ReplacingDisk, timers: PeerTimers): Queue
         close: () => enqueue(path, () => file.close()),
       };
     },
-    makeDirectory: (path) => enqueue(path, () => disk.makeDirectory(path)),
+    makeDirectory: (path, options) => enqueue(path, () => disk.makeDirectory(path, options)),
+    closeFilesToOthers: (path) => enqueue(path, async () => disk.closeFilesToOthers?.(path)),
     list: (path) => enqueue(path, () => disk.list(path)),
     read: (path) => enqueue(path, () => disk.read(path)),
     readPart: (path, ...part) => enqueue(path, () => disk.readPart(path, ...part)),

@@ -45,7 +45,8 @@ export async function lockForWriting(
   directory: string,
   { disk, logger }: SegmentWriterParts,
 ): Promise<DirectoryLock> {
-  await disk.makeDirectory(directory);
+  await disk.makeDirectory(directory, { closesParent: true });
+  await disk.closeFilesToOthers?.(directory);
   const lock = await disk.lock(directory);
   try {
     for (const warning of lock.warnings ?? []) logger.warn({ event: "archive-lock" }, warning);

@@ -8,6 +8,7 @@ import { OracleError } from "../lib/base/errors.ts";
 import { toExactBigint } from "../lib/base/exact-bigint.ts";
 import { integerArgument } from "../lib/base/options.ts";
 import { DEFAULT_LIMITS, LIMIT_RANGES } from "../oracle/rules/limits.ts";
+import { quoteKey } from "../oracle/rules/look-alikes.ts";
 
 /** A sequence key and the number of values to allocate. */
 export interface BlockRequest {
@@ -135,7 +136,7 @@ export function checkWellFormed(name: string, text: string): void {
 }
 
 export function quoteTruncated(text: string): string {
-  return JSON.stringify(text.slice(0, 40));
+  return quoteKey(text.slice(0, 40));
 }
 
 export function invalid(detail: string): OracleError {

@@ -18,6 +18,7 @@ import { LOG_MUTANTS } from "./logs.ts";
 import { LOSS_MUTANTS } from "./losses.ts";
 import { MEMBER_MUTANTS } from "./members.ts";
 import type { Mutant } from "./mutant.ts";
+import { NEW_KEY_MUTANTS } from "./new-keys.ts";
 import { NODE_MUTANTS } from "./node.ts";
 import { NUMBERING_MUTANTS } from "./numbering.ts";
 import { ORACLE_MUTANTS } from "./oracle.ts";
@@ -64,6 +65,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   kafka: KAFKA_MUTANTS,
   logs: LOG_MUTANTS,
   clients: CLIENT_MUTANTS,
+  "new-keys": NEW_KEY_MUTANTS,
   numbering: NUMBERING_MUTANTS,
   turns: TURN_MUTANTS,
   disk: DISK_MUTANTS,

@@ -122,6 +122,11 @@ export class Sequences {
     return this.#calls.admit(() => this.#firsts.create(key, first, this.#defaults));
   }
 
+  /** Notes a call of `initSeq`, so that a later call does not refuse its key as new. */
+  expectKey<T>(key: string, initialised: Promise<T>): Promise<T> {
+    return this.#firsts.expectKey(key, initialised);
+  }
+
   close(): Promise<void> {
     // The session closes first, because queued callers would make it appear to be in use.
     const closed = this.#sessions.close();

@@ -26,7 +26,7 @@ export function getSeqMethod(path: string, serving: Serving): RuledUnaryMethod {
       const received = readGetSeq(bytes);
       if (received.type === "malformed") return meter.fail(call, invalid(received.reason));
       meter.requests += 1;
-      const request = new GetSeqCall(received.request, call, meter);
+      const request = new GetSeqCall(received.request, user, call, meter);
       const forbidden = forbidsTaking(user, request.group);
       if (forbidden === undefined) serving.takeBlocks(request);
       else request.failed(serving.access.deny(call, meter.method, user, forbidden).failure);
@@ -59,11 +59,13 @@ export function readGetSeq(bytes: Uint8Array): Received<GetSeqRequest> {
 
 class GetSeqCall implements BlocksRequest {
   readonly group: readonly [GetSeqRequest];
+  readonly user: User;
   readonly meter: MethodMeter;
   readonly #call: UnaryCall;
 
-  constructor(request: GetSeqRequest, call: UnaryCall, meter: MethodMeter) {
+  constructor(request: GetSeqRequest, user: User, call: UnaryCall, meter: MethodMeter) {
     this.group = [request];
+    this.user = user;
     this.meter = meter;
     this.#call = call;
   }

@@ -71,9 +71,9 @@ function createMethods(serving: Serving): readonly RuledUnaryMethod[] {
       rule: TAKE_ALL,
       request: tsoRequests.GetSeqBatch,
       response: GetSeqBatchResponse,
-      answer: async ({ entries }) => {
+      answer: async ({ entries }, { user }) => {
         serving.measures.batchKeys.observe(entries.length);
-        const answer = await serving.getBlocks(entries);
+        const answer = await serving.getBlocks(entries, user);
         if (!answer.ok) return answer;
         const { starts, epoch } = answer.value;
         return ok({

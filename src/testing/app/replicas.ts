@@ -16,6 +16,7 @@ import { decodeValue } from "../../machine/encoding/values.ts";
 import { entryCodec } from "../../machine/entries.ts";
 import { formatCalled } from "../../machine/features.ts";
 import { Fork } from "../../machine/fork.ts";
+import { NewKeyError } from "../../machine/numbers.ts";
 import { type CallEffects, EMPTY_ROUND, type Round, roundCodec } from "../../machine/round.ts";
 import { decodeRow } from "../../machine/tables/indexes.ts";
 import { Scope } from "../../machine/tables/scope.ts";
@@ -187,5 +188,10 @@ function describeCall({ batches }: Round): Effect {
   if (result.code === "TSO_COMMAND_REFUSED") {
     return { result: result.code, failure: "", refusal: result.detail };
   }
-  return { result: result.code, failure: result.detail, thrown: { error: causes.get(result) } };
+  const error = causes.get(result);
+  // Generated strings have padding, as real input does. A placeholder is a bug of the command.
+  if (error instanceof NewKeyError && error.reason !== "placeholder") {
+    return { result: result.code, failure: result.detail };
+  }
+  return { result: result.code, failure: result.detail, thrown: { error } };
 }

@@ -5,6 +5,7 @@ import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import { Status } from "../../../src/lib/grpc/core/status.ts";
 import { commandCodec } from "../../../src/oracle/rules/codec.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
+import { UNRESTRICTED } from "../../../src/server/access/user.ts";
 import { packed, START_MS } from "../../support/oracle/served.ts";
 import {
   LEASE,
@@ -119,6 +120,7 @@ describe("sequences", () => {
     const told: string[] = [];
     const ask = (name: string, isAwaited: boolean): void =>
       world.serving.takeBlocks({
+        user: UNRESTRICTED,
         group: [{ key: "k", count: 1 }],
         isAwaited,
         meter: world.serving.measures.meterOf("GetSeq"),

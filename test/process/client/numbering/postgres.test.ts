@@ -100,6 +100,8 @@ describe.skipIf(isMissing("postgres"))("a table in PostgreSQL", () => {
     configure();
     await pool.query(`ALTER TABLE invoices ALTER id TYPE text;
       INSERT INTO invoices (id, key, cents) VALUES ('é ', 'k', 1), ('b', 'k ', 1), ('c', 'k', 1)`);
+    await client.initSeq("k", 1n);
+    await client.initSeq("k ", 1n);
     const numbers = numbering();
     expect(await numbers.sweep()).toEqual({ numbered: 3, failed: [] });
     expect(await numbers.assign({ id: "b", key: "k " })).toBe(1n);

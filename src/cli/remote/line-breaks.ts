@@ -1,45 +1,52 @@
 /**
- * A shell keeps the carriage return of a Windows line end. A script that is saved with CRLF
- * therefore names a second sequence or claim, whose numbers start again. Names are never trimmed,
- * because that would restart every sequence that has always had the line break.
+ * A shell keeps the carriage return of a Windows line end. A script that is saved with other line
+ * ends therefore names other claims, and a retried order gets a second number. Claims are never
+ * trimmed, because that would have the same effect on every claim that has always had a line break.
  */
 import { usageError } from "../../lib/base/exit-codes.ts";
 
-/** The answer is `unknown` if the caller may not read the name. */
+/** The answer is `unknown` if the server does not list claims for this caller. */
 export type Presence = "present" | "absent" | "unknown";
 
-interface NameCheck {
-  /** The kind of name, such as "the key". */
-  readonly what: string;
-  readonly name: string;
-  /** Called only if `name` has a line break. */
-  readonly find: (name: string) => Promise<Presence>;
+/**
+ * Checks a claim that ends in a line break. It gets a warning, unless it is already in use.
+ * @throws ExitError with `EXIT.usage` if the claim is new, and is in use without the line break
+ */
+export async function checkLineBreak(
+  claim: string,
+  find: (claim: string) => Promise<Presence>,
+): Promise<void> {
+  const plain = claim.replace(/[\r\n]+$/, "");
+  const presence = await find(claim);
+  if (presence === "present") return;
+  const remedy = "save the script or file that it comes from with LF line ends";
+  const isTwin = plain !== "" && (await find(plain)) === "present";
+  if (isTwin && presence === "absent") throw createTwinError(claim, plain, remedy);
+  const other = `${isTwin ? "the existing " : ""}${JSON.stringify(plain)}`;
+  process.stderr.write(
+    `warning: the claim ${JSON.stringify(claim)} has a line break, so it is not ${other}. If that is a mistake, ${remedy}\n`,
+  );
 }
 
 /**
- * Checks a name that the command may create. A name that ends in a line break gets a warning,
- * unless it is already in use.
- * @throws ExitError with `EXIT.usage` if the name is new, and is in use without the line break
+ * Checks a claim without a line break.
+ * @throws ExitError with `EXIT.usage` if the claim is new, and is in use with a carriage return
  */
-export async function checkLineBreak({ what, name, find }: NameCheck): Promise<void> {
-  const plain = name.replace(/[\r\n]+$/, "");
-  if (plain === name) return;
-  const presence = await find(name);
-  if (presence === "present") return;
-  const subject = `${what} ${JSON.stringify(name)}`;
-  const remedy = "save the script or file that it comes from with LF line ends";
-  const isTwin = plain !== "" && (await find(plain)) === "present";
-  if (isTwin && presence === "absent") {
-    throw usageError(
-      `${subject} is new, and differs from the existing ${JSON.stringify(plain)} only by a line break: ${remedy}. Nothing was changed`,
-    );
-  }
-  const other = `${isTwin ? "the existing " : ""}${JSON.stringify(plain)}`;
-  process.stderr.write(
-    `warning: ${subject} has a line break, so it is not ${other}. If that is a mistake, ${remedy}\n`,
-  );
+export async function checkLostLineBreak(
+  claim: string,
+  find: (claim: string) => Promise<Presence>,
+): Promise<void> {
+  const twin = `${claim}\r`;
+  if ((await find(twin)) !== "present" || (await find(claim)) !== "absent") return;
+  throw createTwinError(claim, twin, "pass the existing claim to receive its values");
 }
 
 export function endsInLineBreak(name: string): boolean {
   return /[\r\n]$/.test(name);
+}
+
+function createTwinError(claim: string, existing: string, remedy: string): Error {
+  return usageError(
+    `the claim ${JSON.stringify(claim)} is new, and differs from the existing ${JSON.stringify(existing)} only by a line break: ${remedy}. Nothing was changed`,
+  );
 }

@@ -3,12 +3,14 @@
  * alongside its production traffic. The implementation is in `src/cli/verify`, which is loaded lazily
  * because it imports the checkers.
  */
+
 import { type Command, Option } from "commander";
 import { OracleError } from "../lib/base/errors.ts";
 import { EXIT, ExitError, usageError } from "../lib/base/exit-codes.ts";
 import { resolveEndpoints } from "../lib/net/endpoint.ts";
 import { exitCodeOfCall } from "./io/exit-codes.ts";
 import { print } from "./io/print.ts";
+import { printNote } from "./io/standard-streams.ts";
 import { formatDuration, parseDurationBetween, parseWhole } from "./options/values.ts";
 import {
   addConnectionOptions,
@@ -97,7 +99,7 @@ async function run(flags: VerifyFlags): Promise<void> {
       fetchStatus(each, { ...credentials, endpoints }, Math.min(STATUS_MS, flags.timeout)),
     ),
   );
-  process.stderr.write(formatNotice(flags, endpoints.length));
+  for (const line of formatNotice(flags, endpoints.length)) printNote(line);
 
   const stop = new AbortController();
   const interrupt = (): void => stop.abort();
@@ -119,7 +121,7 @@ async function run(flags: VerifyFlags): Promise<void> {
       isRust: statuses.every(({ type }) => type !== "responded"),
       durationMs: duration,
       signal: stop.signal,
-      onProgress: (...soFar) => process.stderr.write(`${progressLine(...soFar)}\n`),
+      onProgress: (...soFar) => printNote(progressLine(...soFar)),
     });
     const named = (wanted: string): readonly string[] =>
       findings.filter(({ result }) => result === wanted).map(({ name }) => name);
@@ -148,7 +150,7 @@ async function run(flags: VerifyFlags): Promise<void> {
 }
 
 /** Describes the load that the run generates and the state that it leaves behind. */
-function formatNotice({ rate, duration, leases }: VerifyFlags, nodes: number): string {
+function formatNotice({ rate, duration, leases }: VerifyFlags, nodes: number): readonly string[] {
   return [
     `sending about ${rate} calls per second to ${nodes === 1 ? "one node" : `${nodes} nodes`} for ${formatDuration(duration)}`,
     "the sequences tsoracle-verify/1 to tsoracle-verify/8 remain afterwards; every run reuses them",
@@ -157,6 +159,5 @@ function formatNotice({ rate, duration, leases }: VerifyFlags, nodes: number): s
           "leases are acquired one at a time with the minimum TTL and released immediately (--no-leases disables this)",
         ]
       : []),
-    "",
-  ].join("\n");
+  ];
 }

@@ -6,6 +6,7 @@
 import { PassThrough } from "node:stream";
 import { text } from "node:stream/consumers";
 import { expect, vi } from "vitest";
+import { printNote } from "../../src/cli/io/standard-streams.ts";
 import { runCommand } from "../../src/cli/main.ts";
 import { commandEnvironment, type Ended, type StartOptions } from "./processes/server-process.ts";
 
@@ -39,7 +40,7 @@ async function run(args: readonly string[], { env, cwd }: Options): Promise<Ende
   try {
     process.env = { ...commandEnvironment(), ...env };
     process.chdir(cwd ?? before.cwd);
-    code = await runCommand(args, (line) => stderr.write(`${line}\n`));
+    code = await runCommand(args, printNote);
   } finally {
     process.env = before.env;
     process.chdir(before.cwd);

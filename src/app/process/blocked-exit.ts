@@ -1,4 +1,5 @@
 /** Lets the process end while a file operation hangs. `process.exit` would wait for its thread. */
+import { escapeControls } from "../../lib/base/control-codes.ts";
 
 /**
  * Turns an exit into a kill once an operation has taken `afterMs`. The listener is added only then,
@@ -8,7 +9,7 @@
 export function unblockExit(path: string, afterMs: number): () => void {
   const kill = (code: number): void => {
     process.stderr.write(
-      `tsoracle: an operation on ${path} hangs, so the process ends with SIGKILL instead of exit code ${code}\n`,
+      `tsoracle: an operation on ${escapeControls(path)} hangs, so the process ends with SIGKILL instead of exit code ${code}\n`,
     );
     process.kill(process.pid, "SIGKILL");
   };

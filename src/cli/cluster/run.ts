@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { EXIT, ExitError } from "../../lib/base/exit-codes.ts";
+import { quoteForShell } from "../../lib/base/shell.ts";
 import { closeToOthers, FILE_MODE } from "../../lib/disk/modes.ts";
 import { pause } from "../../lib/platform/timers.ts";
 import { onReloadSignal, onStopSignals } from "../io/signals.ts";
@@ -78,7 +79,7 @@ class ClusterSupervisor {
   }
 
   async run(): Promise<void> {
-    printLine(`three nodes with their data in ${this.#plan.directory}\n`);
+    printLine(`three nodes with their data in ${this.#plan.directory}`, "");
     for (const id of IDS) await closeToOthers(this.#logPath(id));
     const running = IDS.map((id) => this.#keepRunning(id));
     try {
@@ -194,18 +195,21 @@ class ClusterSupervisor {
   }
 
   #onLeader(id: number, { pid }: ChildProcess): void {
-    printLine(`${this.#hasLed ? "" : "\n"}node ${id} leads (pid ${pid})`);
+    if (!this.#hasLed) printLine("");
+    printLine(`node ${id} leads (pid ${pid})`);
     if (this.#hasLed) return;
     this.#hasLed = true;
-    const endpoints = IDS.map((each) => this.#endpoint(each)).join(",");
-    printLine(`
-In another terminal, in this directory:
-  npx tsoracle ts --endpoints ${endpoints}
-  npx tsoracle status --endpoints ${endpoints}
-  ${IS_WINDOWS ? "taskkill /F /PID" : "kill -9"} ${pid}    # kills the leader: another node takes over, and this one is restarted
-In a browser, the status of the cluster: http://${this.#metricsAddress(id)}/
-Ctrl-C stops all three.
-`);
+    const endpoints = quoteForShell(IDS.map((each) => this.#endpoint(each)).join(","));
+    printLine(
+      "",
+      "In another terminal, in this directory:",
+      `  npx tsoracle ts --endpoints ${endpoints}`,
+      `  npx tsoracle status --endpoints ${endpoints}`,
+      `  ${IS_WINDOWS ? "taskkill /F /PID" : "kill -9"} ${pid}    # kills the leader: another node takes over, and this one is restarted`,
+      `In a browser, the status of the cluster: http://${this.#metricsAddress(id)}/`,
+      "Ctrl-C stops all three.",
+      "",
+    );
   }
 
   #onFault(id: number, reason: string): void {

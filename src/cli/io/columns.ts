@@ -1,4 +1,5 @@
 /** Aligned columns of text. */
+import { escapeControls } from "../../lib/base/control-codes.ts";
 
 /**
  * Formats a table. If a row has fewer cells than there are titles, its last cell (usually an error
@@ -6,8 +7,10 @@
  */
 export function formatColumns(
   titles: readonly string[],
-  rows: readonly (readonly string[])[],
+  cells: readonly (readonly string[])[],
 ): readonly string[] {
+  // A cell is measured as it will be printed.
+  const rows = cells.map((row) => row.map(escapeControls));
   const widths = titles.map((title, at) =>
     Math.max(
       title.length,

@@ -1,4 +1,5 @@
 /** Validates the files and directories that the user specifies, and reads files in chunks. */
+
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { basename } from "node:path";
@@ -9,6 +10,7 @@ import { isErrno } from "../../lib/disk/disk.ts";
 import type { ImportSource } from "../../recovery/import.ts";
 import type { ListedValues, NamedLines } from "../../recovery/lists/lines.ts";
 import { Progress } from "./progress.ts";
+import { printNote } from "./standard-streams.ts";
 
 const CHUNK_BYTES = 1024 * 1024;
 /** The size limit of a list. It fits a million keys of the default maximum length. */
@@ -128,7 +130,7 @@ export async function readSequenceFile(
     await readInput(path, LIST_BYTES_MAX),
     values,
   );
-  if (layout !== undefined) process.stderr.write(`${layout}\n`);
-  for (const warning of warnings) process.stderr.write(`warning: ${warning}\n`);
+  if (layout !== undefined) printNote(layout);
+  for (const warning of warnings) printNote(`warning: ${warning}`);
   return { name, sequences };
 }

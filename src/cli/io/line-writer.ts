@@ -57,11 +57,6 @@ export class LineWriter {
     return this.#dropped;
   }
 
-  /** Whether lines are waiting for the reader. */
-  get isBehind(): boolean {
-    return this.#timer !== undefined;
-  }
-
   /** Writes or buffers `line`, which must end with a line feed. Never throws. */
   write(line: string): void {
     this.#add(Buffer.from(line));

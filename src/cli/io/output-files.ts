@@ -1,11 +1,14 @@
 /** Writes an export or a backup to a new file, or to standard output. */
+
 import { fdatasyncSync, fstatSync, writeFileSync } from "node:fs";
 import { isatty } from "node:tty";
+import { escapeControls } from "../../lib/base/control-codes.ts";
 import { messageOf } from "../../lib/base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../lib/base/exit-codes.ts";
 import { isErrno } from "../../lib/disk/disk.ts";
 import { type Chunks, writeNew } from "../../recovery/new-file.ts";
 import { formatJson, print, printChunks } from "./print.ts";
+import { printNote } from "./standard-streams.ts";
 
 const STDOUT = 1;
 /**
@@ -36,12 +39,16 @@ export function writeOutput(path: string, chunks: Chunks): Promise<number> {
   return path === "-" ? writeStream(chunks) : writeNew(path, chunks);
 }
 
-/** Like `writeOutput`, but output starts immediately, and its reader may close the pipe early. */
+/**
+ * Like `writeOutput`, but output starts immediately, and its reader may close the pipe early.
+ * @param texts records with their line ends. Only a terminal gets their control codes escaped.
+ */
 export async function writeText(path: string, texts: Iterable<string>): Promise<void> {
+  const isTerminal = path === "-" && process.stdout.isTTY;
   function* chunks(): Iterable<Uint8Array> {
     let chunk = "";
     for (const text of texts) {
-      chunk += text;
+      chunk += isTerminal ? `${escapeControls(text.replace(/\r?\n$/, ""))}\n` : text;
       if (chunk.length < TEXT_CHUNK_LENGTH) continue;
       yield Buffer.from(chunk);
       chunk = "";
@@ -65,7 +72,7 @@ export async function printAlongside(
   ...[flags, value, lines]: Parameters<typeof print>
 ): Promise<void> {
   if (path !== "-") return print(flags, value, lines);
-  process.stderr.write(`${flags.json === true ? formatJson(value) : [...lines].join("\n")}\n`);
+  for (const line of flags.json === true ? [formatJson(value)] : lines) printNote(String(line));
 }
 
 async function writeStream(chunks: Chunks): Promise<number> {

@@ -1,4 +1,6 @@
+import { escapeControls } from "../../lib/base/control-codes.ts";
 import type { ProgressMeter, Reporter } from "../../recovery/reporter.ts";
+import { printNote } from "./standard-streams.ts";
 
 /** The interval between updates, in ms. */
 const INTERVAL_MS = 5_000;
@@ -36,7 +38,7 @@ export class Progress implements ProgressMeter {
       total === undefined
         ? `${format(done)} ${unit}`
         : `${format(done)} of ${format(total)} ${unit}, ${total === 0 ? 100 : Math.floor((100 * done) / total)} %`;
-    const line = `${this.#label}: ${amount}, ${Math.round((now - this.#began) / 1_000)} s`;
+    const line = `${escapeControls(this.#label)}: ${amount}, ${Math.round((now - this.#began) / 1_000)} s`;
     process.stderr.write(isTTY ? `\r${line}\u001b[K` : `${line}\n`);
   };
 
@@ -53,7 +55,7 @@ export class Progress implements ProgressMeter {
 
 export const stderrReporter: Reporter = {
   progress: (label, items) => new Progress(label, items),
-  note: (line) => void process.stderr.write(`${line}\n`),
+  note: printNote,
 };
 
 function formatMebibytes(bytes: number): string {

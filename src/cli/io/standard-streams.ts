@@ -2,14 +2,17 @@
  * Non-blocking stdout and stderr for a server and for `tsoracle cluster`, which must keep running
  * if a reader stalls. `process.stdout` and `process.stderr` are unsuitable: they block on a
  * terminal, buffer without limit for a pipe, and prevent the process from exiting while a pipe is
- * full.
+ * full. The functions that print a line escape its control codes.
  */
+
 import { execFileSync, spawn } from "node:child_process";
 import { closeSync, constants, fstatSync, mkdtempSync, openSync, rmSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { isatty } from "node:tty";
 import { inspect } from "node:util";
+import { escapeControls } from "../../lib/base/control-codes.ts";
+import { EXIT } from "../../lib/base/exit-codes.ts";
 import { isErrno } from "../../lib/disk/disk.ts";
 import { LineWriter, type Output } from "./line-writer.ts";
 
@@ -20,20 +23,16 @@ const { O_RDONLY, O_WRONLY, O_NONBLOCK, O_NOCTTY } = constants;
 let stdout: LineWriter | undefined;
 let stderr: LineWriter | undefined;
 
-/** Writes `line` and a line feed to stdout. */
-export function printLine(line: string): void {
+/** Writes each line and a line feed to stdout. */
+export function printLine(...lines: readonly string[]): void {
   stdout ??= createLineWriter(STDOUT);
-  stdout.write(`${line}\n`);
+  for (const line of lines) stdout.write(`${escapeControls(line)}\n`);
 }
 
-/** Returns the writer for log lines, which go to stderr. */
-export function logWriter(): LineWriter {
-  if (stderr === undefined) {
-    stderr = createLineWriter(STDERR, gapLine);
-    const isSocket = process.platform !== "win32" && fstatSync(STDERR, { bigint: true }).isSocket();
-    if (isSocket) keepFatalError(stderr);
-  }
-  return stderr;
+/** Returns the writer for log lines, which end with a line feed and go to stderr. */
+export function logWriter(): Pick<LineWriter, "write"> {
+  stderr ??= createLineWriter(STDERR, gapLine);
+  return { write: (line) => printError(line.slice(0, -1)) };
 }
 
 /** Returns the number of log lines dropped because the reader was too slow or had gone. */
@@ -43,8 +42,13 @@ export function droppedLogLines(): number {
 
 /** Writes a line to stderr, after any buffered log lines. */
 export function printError(line: string): void {
-  if (stderr === undefined) process.stderr.write(`${line}\n`);
-  else stderr.write(`${line}\n`);
+  if (stderr === undefined) printNote(line);
+  else stderr.write(`${escapeControls(line)}\n`);
+}
+
+/** Writes a line to stderr, for a command that has no log. */
+export function printNote(line: string): void {
+  process.stderr.write(`${escapeControls(line)}\n`);
 }
 
 /**
@@ -70,13 +74,20 @@ export function tolerateClosedPipes(): void {
 }
 
 /**
- * Node reports an uncaught error with a single write, which a full non-blocking socket refuses. If
- * the reader is behind, the error is therefore also queued with the lines that are flushed at exit.
+ * Reports an uncaught error in place of Node, which would print its control codes, and would use a
+ * single write that a full non-blocking socket refuses. An application's own handler has priority.
  */
-function keepFatalError(writer: LineWriter): void {
-  process.on("uncaughtExceptionMonitor", (error) => {
-    const isFatal = process.listenerCount("uncaughtException") === 0;
-    if (isFatal && writer.isBehind) writer.write(`${inspect(error)}\n`);
+export function reportFatalErrors(): void {
+  process.on("uncaughtExceptionMonitor", () => {
+    if (process.listenerCount("uncaughtException") > 0) return;
+    if (process.hasUncaughtExceptionCaptureCallback()) return;
+    process.once("uncaughtException", (error) => {
+      // Only a stack frame, or an indented property of the error, starts a line.
+      for (const line of inspect(error).split(/\n(?= +(?:at |\.\.\. |[\w[\]]+: )| *[}\]],?$)/m)) {
+        printError(line);
+      }
+      process.exit(EXIT.failed);
+    });
   });
 }
 

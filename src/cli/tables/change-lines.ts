@@ -1,5 +1,7 @@
 /** The lines of `tables changes`, as text, JSON and CSV. */
+
 import type { Base } from "../../app/archive/files/bases.ts";
+import { escapeControls } from "../../lib/base/control-codes.ts";
 import { unreachable } from "../../lib/base/invariant.ts";
 import { isoTime } from "../../lib/platform/format.ts";
 import { decodeValue } from "../../machine/encoding/values.ts";
@@ -10,7 +12,7 @@ import type { Position } from "../../machine/tables/keys.ts";
 import { toRowBytes } from "../../machine/tables/rows.ts";
 import { decodeWrites } from "../../machine/tables/writes.ts";
 import type { HistoryEvent } from "../archive/history.ts";
-import { escapeControls, formatJson } from "../io/print.ts";
+import { formatJson } from "../io/print.ts";
 import { BYTE_ORDER_MARK, formatSheetLine, markAsText } from "./csv-lines.ts";
 
 /** A row as a command or a base has it. It is undefined if the command deleted it. */

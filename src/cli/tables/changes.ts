@@ -22,7 +22,7 @@ import type { Position } from "../../machine/tables/keys.ts";
 import { decodeWrites } from "../../machine/tables/writes.ts";
 import { ArchiveHistory, type Losses, listMachines, reportLoss } from "../archive/history.ts";
 import { type Contents, checkArchiveDir, listContents, parsePointFlag } from "../archive/input.ts";
-import { escapeControls, printChunks } from "../io/print.ts";
+import { printChunks } from "../io/print.ts";
 import { Progress, stderrReporter } from "../io/progress.ts";
 import {
   CSV_HEADER,
@@ -71,7 +71,7 @@ export async function listChanges(only: string | undefined, flags: ChangesFlags)
   const all = listMachines(contents);
   if (all.length === 0) {
     const reason = contents.problems[0] ?? "Specify the directory of the archive";
-    throw usageError(escapeControls(`${root} has no base backup and no changes. ${reason}`));
+    throw usageError(`${root} has no base backup and no changes. ${reason}`);
   }
   await new Listing(flags, contents).print(selectMachines(all, only), since, until);
 }
@@ -128,7 +128,7 @@ class Listing implements Losses {
 
   #note(line: string): void {
     this.#progress.clear();
-    stderrReporter.note(escapeControls(line));
+    stderrReporter.note(line);
   }
 
   /** A cursor can be of any machine. As in a restore, a migration counts as the next command. */

@@ -2,7 +2,7 @@
 import type { Command } from "commander";
 import { stringifyJson } from "../../lib/base/encoding/json-numbers.ts";
 import { counted } from "../../lib/platform/format.ts";
-import { escapeControls, print } from "../io/print.ts";
+import { print } from "../io/print.ts";
 import { addConnectionOptions, type ConnectionFlags } from "../remote/connection.ts";
 
 const HELP = `
@@ -57,11 +57,7 @@ async function correct(machine: string, file: string, flags: CorrectFlags): Prom
   const cursor = result.cursor || undefined;
   const change = cursor === undefined ? "" : ` in change ${cursor}`;
   const summary = `${dryRun ? "would correct" : "corrected"} ${counted(rows.length, "row")}${change}`;
-  await print(
-    flags,
-    { rows, cursor },
-    [...rows.flatMap(formatDifference), summary].map(escapeControls),
-  );
+  await print(flags, { rows, cursor }, [...rows.flatMap(formatDifference), summary]);
 }
 
 function formatDifference({ table, key, before, after }: Difference): readonly string[] {

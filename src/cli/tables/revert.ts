@@ -2,7 +2,7 @@
 import type { Command } from "commander";
 import { counted, isoTime } from "../../lib/platform/format.ts";
 import { formatColumns } from "../io/columns.ts";
-import { escapeControls, print } from "../io/print.ts";
+import { print } from "../io/print.ts";
 import { addConnectionOptions, type ConnectionFlags } from "../remote/connection.ts";
 
 const HELP = `
@@ -62,5 +62,5 @@ async function revert(machine: string, cursor: string, flags: RevertFlags): Prom
   if (conflictCount > 0 && !skipConflicts) lines.push("the revert needs --skip-conflicts");
   if (numbers.length > 0 && !acceptGaps) lines.push("the revert needs --accept-gaps");
   const parsed = conflicts.map((each) => ({ ...each, key: JSON.parse(each.key) }));
-  await print(flags, { ...result, time, conflicts: parsed }, lines.map(escapeControls));
+  await print(flags, { ...result, time, conflicts: parsed }, lines);
 }

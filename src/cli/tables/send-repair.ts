@@ -6,7 +6,6 @@ import { EXIT, type ExitCode, ExitError } from "../../lib/base/exit-codes.ts";
 import type { RevertFailure } from "../../lib/gen/tsoracle/node/v1/node.ts";
 import { Status } from "../../lib/grpc/core/status.ts";
 import { exitCodeOfStatus } from "../io/exit-codes.ts";
-import { escapeControls } from "../io/print.ts";
 import { type ConnectionFlags, errorOfCall, readCredentials } from "../remote/connection.ts";
 import { orderEndpoints } from "../remote/endpoint-order.ts";
 import { callNode, describeFailure, fetchStatus } from "../remote/leader-calls.ts";
@@ -59,7 +58,7 @@ export async function sendRepair<Method extends keyof typeof MESSAGES>(
         continue;
       }
       const code = isErrorCode(failure.code) ? failure.code : "TSO_OUTCOME_UNKNOWN";
-      const error = errorOfCall(new OracleError(code, escapeControls(failure.detail)), [endpoint]);
+      const error = errorOfCall(new OracleError(code, failure.detail), [endpoint]);
       if (method !== "revert" || !mayDependOnArchive(failure)) throw error;
       problems.push(error.message);
       exitCode = error.exitCode;

@@ -172,7 +172,7 @@ async function getRow(
   const isMatch = createKeyMatcher(words);
   const keeps = (name: string, key: Position) => name === table && isMatch(key);
   const { rows } = await readTable({ ...flags, keeps }, machine, table);
-  await writeText("-", [formatJsonLine(...findRow(table, rows, words))]);
+  await print({}, {}, [formatJsonLine(...findRow(table, rows, words)).trimEnd()]);
 }
 
 async function exportTable(

@@ -19,13 +19,17 @@ export type ExitCode = (typeof EXIT)[keyof typeof EXIT];
 export class ExitError extends Error {
   override readonly name = "ExitError";
   readonly exitCode: ExitCode;
+  /** The lines of the message. A line break within one is part of a value, and is escaped. */
+  readonly lines: readonly string[];
 
-  constructor(exitCode: ExitCode, message: string) {
-    super(message);
+  constructor(exitCode: ExitCode, message: string | readonly string[]) {
+    const lines = typeof message === "string" ? [message] : message;
+    super(lines.join("\n"));
+    this.lines = lines;
     this.exitCode = exitCode;
   }
 }
 
-export function usageError(message: string): ExitError {
+export function usageError(message: string | readonly string[]): ExitError {
   return new ExitError(EXIT.usage, message);
 }

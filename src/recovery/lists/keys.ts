@@ -57,13 +57,11 @@ export function refuseSimilarKeys(
   if (faults.length === 0) return;
   const others =
     faults.length > SHOWN_MAX ? [`and ${counted(faults.length - SHOWN_MAX, "other")}`] : [];
-  throw usageError(
-    [
-      ...faults.slice(0, SHOWN_MAX),
-      ...others,
-      "These keys differ only by case, padding, quotes, Unicode form or leading zeros. Correct the list, or add --allow-similar-keys if they are different sequences. Nothing was changed",
-    ].join("\n"),
-  );
+  throw usageError([
+    ...faults.slice(0, SHOWN_MAX),
+    ...others,
+    "These keys differ only by case, padding, quotes, Unicode form or leading zeros. Correct the list, or add --allow-similar-keys if they are different sequences. Nothing was changed",
+  ]);
 }
 
 /** Maps all spellings of a key to the same string. */

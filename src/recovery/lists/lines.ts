@@ -1,7 +1,8 @@
 /**
  * The line format that `seq list` writes. Columns are separated by tabs. Inside a key, backslash
- * escapes represent the characters that would end the column or the line.
+ * escapes represent the characters that would end the column or the line, and other control codes.
  */
+import { escapeControls, hasControls } from "../../lib/base/control-codes.ts";
 import { messageOf } from "../../lib/base/errors.ts";
 
 export interface SequenceLine {
@@ -53,21 +54,27 @@ export function incompleteLine(error: unknown): string {
 }
 
 function escapeKey(key: string): string {
-  return /[\t\n\r\\]/.test(key)
-    ? key.replace(/[\t\n\r\\]/g, (character) => `\\${ESCAPES[character]}`)
-    : key;
+  if (!hasControls(key) && !key.includes("\\")) return key;
+  return escapeControls(key.replace(/[\t\n\r\\]/g, (character) => `\\${ESCAPES[character]}`));
 }
 
 /** Decodes the escapes in a key. */
 export function unescapeKey(text: string, problem: (what: string) => Error): string {
   if (!text.includes("\\")) return text;
-  return text.replace(/\\(.?)/gsu, (sequence, name: string) => {
-    const character = CHARACTERS.get(name);
+  return text.replace(/\\(u[0-9a-f]{4}|.?)/gsu, (sequence, name: string) => {
+    const character = CHARACTERS.get(name) ?? parseControl(name);
     if (character === undefined) {
       throw problem(
-        `"${sequence}" in the key is not a valid escape (\\t, \\n, \\r, \\" or \\\\): write a backslash as \\\\`,
+        `"${sequence}" in the key is not a valid escape (\\t, \\n, \\r, \\", \\\\, or a control code such as \\u001b): write a backslash as \\\\`,
       );
     }
     return character;
   });
+}
+
+/** Accepts only control codes, so that a backslash that was meant literally is still noticed. */
+function parseControl(name: string): string | undefined {
+  if (!/^u.{4}$/.test(name)) return undefined;
+  const character = String.fromCharCode(Number.parseInt(name.slice(1), 16));
+  return hasControls(character) ? character : undefined;
 }

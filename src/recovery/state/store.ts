@@ -41,7 +41,7 @@ export function findFault(
   { kind, place }: StoreLocation,
   { exists, faults }: StoreContents,
 ): string | undefined {
-  if (faults.length > 0) return `the state is damaged:\n${faults.join("\n")}`;
+  if (faults.length > 0) return `the state is damaged: ${faults.join("; ")}`;
   const where = "prefix" in place ? `under ${place.prefix}` : `in the schema ${place.schema}`;
   return exists ? undefined : `${kind} has no oracle state ${where}`;
 }

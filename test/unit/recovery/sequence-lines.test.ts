@@ -30,7 +30,7 @@ const ORDERS = [
 ] as const;
 
 const character = fc.oneof(
-  fc.constantFrom(...'\t\n\r\\ "-,;nrt\0\ufeff'),
+  fc.constantFrom(...'\t\n\r\\ "-,;nrtu\0\ufeff\u001b\u0085\u2028\u202e', "\\u001b"),
   fc.string({ unit: "grapheme", minLength: 1, maxLength: 1 }),
 );
 
@@ -54,6 +54,12 @@ property(
     },
   ),
 );
+
+test("control codes are escaped, and are also read as 0.11.0 listed them", () => {
+  expect(sequenceLine("a\u001b\u009b\\u001b", 0n, 7n)).toBe("a\\u001b\\u009b\\\\u001b\t0\t7");
+  expect(read("a\u001b\0\\\\u001b\t0\t7\n")).toEqual([["a\u001b\0\\u001b", 7n]]);
+  expect(refusal("a\\u0041\t0\t7\n")).toContain("is not a valid escape");
+});
 
 test("a key without special characters is written as it is", () => {
   expect(sequenceLine("-münchen 1", 0n, 7n)).toBe("-münchen 1\t0\t7");

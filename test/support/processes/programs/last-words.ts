@@ -3,10 +3,15 @@
  * that its argument names.
  */
 import { createLogger } from "../../../../src/cli/io/logger.ts";
-import { printError, printLine } from "../../../../src/cli/io/standard-streams.ts";
+import {
+  printError,
+  printLine,
+  reportFatalErrors,
+} from "../../../../src/cli/io/standard-streams.ts";
 
 const LINES = 5_000;
 
+reportFatalErrors();
 const logger = createLogger("info");
 for (let line = 1; line <= LINES; line++) logger.info({ line }, "x".repeat(100));
 printLine("written");

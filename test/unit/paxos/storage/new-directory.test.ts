@@ -144,6 +144,15 @@ test("a directory that another command has created is kept", async () => {
   await expectWhole(disk, "/data");
 });
 
+test("a directory that 0.11.0 marked with an unquoted command is resumed", async () => {
+  const disk = new FaultyDisk();
+  await buildDirectory(disk, "/data", { ...content(), command: "move a b" });
+  const builder = { command: "move 'a b'", unquotedCommand: "move a b" };
+  await buildDirectory(disk, "/data", { ...content(), ...builder });
+  await completeDirectory(disk, "/data");
+  await expectWhole(disk, "/data");
+});
+
 describe("on this machine's file system", () => {
   const root = mkdtempSync(join(tmpdir(), "new-directory-"));
   afterAll(() => rmSync(root, { recursive: true }));

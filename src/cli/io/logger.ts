@@ -1,11 +1,13 @@
 import { pino } from "pino";
-import type { LogFields, Logger } from "../../lib/base/logger.ts";
+import type { Logger } from "../../lib/base/logger.ts";
+import { hideSecrets } from "../../lib/base/secrets.ts";
 import type { LogLevel } from "./log-filter.ts";
 import { logWriter } from "./standard-streams.ts";
 
 /**
  * Creates a logger that writes one JSON object per line to stderr without blocking. 64-bit numbers
- * are strings, as in all JSON output of the command. For `ignored`, see `LogFilter`.
+ * are strings, as in all JSON output of the command, and secrets are hidden. For `ignored`, see
+ * `LogFilter`.
  */
 export function createLogger(level: LogLevel, ignored: readonly string[] = []): Logger {
   const logger: Logger = pino(
@@ -13,7 +15,8 @@ export function createLogger(level: LogLevel, ignored: readonly string[] = []): 
       level,
       base: null,
       timestamp: pino.stdTimeFunctions.isoTime,
-      formatters: { level: (label) => ({ level: label }), log: stringifyBigints },
+      formatters: { level: (label) => ({ level: label }), log: formatFields },
+      serializers: { msg: (message) => hideSecrets(String(message)) },
     },
     logWriter(),
   );
@@ -26,13 +29,17 @@ export function createLogger(level: LogLevel, ignored: readonly string[] = []): 
   return logger;
 }
 
-function stringifyBigints(fields: object): Record<string, unknown> {
-  const converted: Record<string, unknown> = {};
-  for (const [name, value] of Object.entries(fields as LogFields)) {
-    if (typeof value === "bigint") converted[name] = String(value);
-    else converted[name] = isPlain(value) ? stringifyBigints(value) : value;
-  }
-  return converted;
+function formatFields(fields: object): Record<string, unknown> {
+  return Object.fromEntries(
+    Object.entries(fields).map(([name, value]) => [name, formatField(value)]),
+  );
+}
+
+function formatField(value: unknown): unknown {
+  if (typeof value === "bigint") return String(value);
+  if (typeof value === "string") return hideSecrets(value);
+  if (Array.isArray(value)) return value.map(formatField);
+  return isPlain(value) ? formatFields(value) : value;
 }
 
 function isPlain(value: unknown): value is object {

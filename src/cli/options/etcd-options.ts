@@ -4,6 +4,7 @@ import type { Command, Option } from "commander";
 import type { EtcdAccess } from "../../backends/stores/etcd/options.ts";
 import { usageError } from "../../lib/base/exit-codes.ts";
 import type { Logger } from "../../lib/base/logger.ts";
+import { splitAddresses } from "../../lib/base/secrets.ts";
 import { loadRenewal, loadTls } from "../../lib/net/certificates.ts";
 import { watchRenewals } from "../../lib/net/renewal.ts";
 import type { ClientTls } from "../../lib/net/tls.ts";
@@ -87,8 +88,7 @@ export async function readEtcdOptions(flags: EtcdFlags): Promise<EtcdOptions> {
   const files = await readTlsFiles(flags);
   const tls = files.size === 0 ? undefined : tlsOf(flags, (path) => files.get(path));
   const location = {
-    endpoints: etcdEndpoints
-      .split(",")
+    endpoints: splitAddresses(etcdEndpoints)
       .map((each) => each.trim())
       .filter((each) => each !== ""),
     prefix: etcdPrefix,

@@ -1,8 +1,11 @@
 /** Reads a password from a file, and reloads it while a server runs. */
+
 import { stat } from "node:fs/promises";
 import { decodeText } from "../../lib/base/encoding/text-file.ts";
+import { messageOf } from "../../lib/base/errors.ts";
 import { usageError } from "../../lib/base/exit-codes.ts";
 import type { Logger } from "../../lib/base/logger.ts";
+import { describeSecretFile } from "../../lib/base/secrets.ts";
 import { watchRenewals } from "../../lib/net/renewal.ts";
 import { readInput } from "../io/input-files.ts";
 
@@ -19,7 +22,7 @@ export interface PasswordFile {
 
 /** @throws ExitError that identifies the flag and the file */
 export async function readPasswordFile(flag: string, path: string): Promise<PasswordFile> {
-  const contents = await readInput(path, PASSWORD_MAX);
+  const contents = await readSecretFile(flag, path, PASSWORD_MAX);
   const isFile = path !== "-" && (await stat(path)).isFile();
   let password = parsePassword(`${flag} ${path}`, contents);
   const watch: PasswordFile["watch"] = (logger, kind) => {
@@ -38,6 +41,13 @@ export async function readPasswordFile(flag: string, path: string): Promise<Pass
     return () => password;
   };
   return { password, watch };
+}
+
+/** Like `readInput`, for a flag that may have been given the secret instead of its path. */
+export function readSecretFile(flag: string, path: string, max: number): Promise<Uint8Array> {
+  return readInput(path, max).catch((error: unknown) => {
+    throw usageError(describeSecretFile(flag, path, messageOf(error)));
+  });
 }
 
 /** Strips the trailing line ending that editors and shells may add. */

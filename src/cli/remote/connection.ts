@@ -84,8 +84,8 @@ export function addConnectionOptions(
 /** Called only once, because the file may be a pipe. An empty variable counts as unset. */
 async function readToken({ tokenFile }: ConnectionFlags): Promise<string | undefined> {
   if (tokenFile !== undefined) {
-    const { readInput } = await import("../io/input-files.ts");
-    const contents = await readInput(tokenFile, 2 * TOKEN_LENGTH_MAX);
+    const { readSecretFile } = await import("../options/password-file.ts");
+    const contents = await readSecretFile("--token-file", tokenFile, 2 * TOKEN_LENGTH_MAX);
     return parseToken(`the content of --token-file ${tokenFile}`, decodeText(tokenFile, contents));
   }
   const text = process.env[TOKEN] ?? "";

@@ -1,3 +1,5 @@
+import { hideSecrets } from "./secrets.ts";
+
 /**
  * What an error implies about the request. "not-applied" means that the request had no effect and
  * never will, so it is safe to retry. "unknown" means that it may have taken effect, or may still
@@ -100,9 +102,11 @@ export class OracleError extends Error {
       readonly cursor?: string | undefined;
     },
   ) {
-    super(`${code}: ${detail}`, options);
+    // Other details quote keys, claims and the application's own refusals, which must stay intact.
+    const shown = code === "TSO_INVALID_OPTION" ? hideSecrets(detail) : detail;
+    super(`${code}: ${shown}`, options);
     this.code = code;
-    this.detail = detail;
+    this.detail = shown;
     if (options?.claim !== undefined) this.claim = options.claim;
     if (options?.blocks !== undefined) this.blocks = options.blocks;
     if (options?.refusal !== undefined) this.refusal = options.refusal;

@@ -1,5 +1,6 @@
 import { invalidOption } from "../base/errors.ts";
 import { parseHostPort } from "../base/host-port.ts";
+import { hideInValue } from "../base/secrets.ts";
 
 /**
  * A node's address as `host:port`. It is in lower case and has no scheme, so that addresses can be
@@ -52,7 +53,7 @@ export function resolveEndpoints(
     const endpoint = parseEndpoint(text);
     if (endpoint === undefined) {
       throw invalidOption(
-        `endpoint ${JSON.stringify(text.slice(0, TEXT_MAX))} must be host:port, with a port from 1 to 65535`,
+        `endpoint ${JSON.stringify(hideInValue(text).slice(0, TEXT_MAX))} must be host:port, with a port from 1 to 65535`,
       );
     }
     return endpoint;

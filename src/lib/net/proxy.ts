@@ -101,7 +101,7 @@ function readProxy(name: string, value: string): HttpProxy {
   const text = value.trim();
   const refused = (why: string): OracleError =>
     invalidOption(
-      `the environment variable ${name} ${why}; use the form http://proxy.example:3128, or http://user:password@...`,
+      `the environment variable ${name} ${why}; use the form http://proxy.example:3128, with USER:PASSWORD@ before the host if it needs a login`,
     );
   const [, scheme = "http"] = /^([a-z][a-z0-9+.-]*):\/\//i.exec(text) ?? [];
   if (scheme.toLowerCase() !== "http") {

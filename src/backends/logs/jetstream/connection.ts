@@ -4,6 +4,7 @@
  */
 import type { JetStreamClient, JetStreamManager } from "@nats-io/jetstream";
 import type { MsgHdrs, NatsConnection } from "@nats-io/transport-node";
+import { invalidOption } from "../../../lib/base/errors.ts";
 import { checkClient, importClient } from "./client.ts";
 import { Authentication, guardCredentials } from "./credentials.ts";
 import type { ResolvedOptions } from "./options.ts";
@@ -27,7 +28,7 @@ const HEARTBEATS_PER_TIMEOUT = 5;
 const MISSED_MAX = 2;
 const RECONNECT_MS = 250;
 
-/** @throws OracleError TSO_INVALID_OPTION if the client is not installed, or an error of the client */
+/** @throws OracleError TSO_INVALID_OPTION for a missing client or an invalid address, or a client's error */
 export async function openConnection(options: ResolvedOptions): Promise<Connection> {
   const { connect, headers, jetstreamManager } = await importClient();
   const heartbeatMs = Math.round(options.timeoutMs / HEARTBEATS_PER_TIMEOUT);
@@ -42,6 +43,12 @@ export async function openConnection(options: ResolvedOptions): Promise<Connecti
     reconnectTimeWait: RECONNECT_MS,
     ignoreAuthErrorAbort: true,
     waitOnFirstConnect: false,
+  }).catch((error: unknown) => {
+    if (Reflect.get(Object(error), "code") !== "ERR_INVALID_URL") throw error;
+    // Node's error has the URL, with any password, so it cannot be the cause.
+    throw invalidOption(
+      "connection.servers has an address that is not HOST:PORT. Put a login into connection.user and connection.pass",
+    );
   });
   checkClient(nats);
   const authentication = new Authentication();

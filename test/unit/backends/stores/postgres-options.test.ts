@@ -50,19 +50,19 @@ describe("a PostgreSQL URL", () => {
   );
 
   test.each([
-    "postgres://u:secret/x@db/shop",
-    "postgres://u:12/secret@db/shop",
-    "postgres://u:12?secret=x@db/shop",
-    "postgres://u:secret%@db/shop",
-    "postgres://u:secret%00@db/shop",
-    "postgres://u:secret",
-    "postgres://db/shop?password=x&secret=y",
-    "mysql://u:secret@db/shop",
-    "host=db password=secret",
+    "postgres://u:s3cret/x@db/shop",
+    "postgres://u:12/s3cret@db/shop",
+    "postgres://u:12?s3cret=x@db/shop",
+    "postgres://u:s3cret%@db/shop",
+    "postgres://u:s3cret%00@db/shop",
+    "postgres://u:s3cret",
+    "postgres://db/shop?password=x&s3cret=y",
+    "mysql://u:s3cret@db/shop",
+    "host=db password=s3cret",
   ])("%s is refused, and the error omits the password", (url) => {
     expect(() => resolve(url)).toThrow(invalid("PostgreSQL URL"));
     expect(() => resolve(url)).toThrow(
-      expect.toSatisfy((error) => !inspect(error).includes("secret")),
+      expect.toSatisfy((error) => !inspect(error).includes("s3cret")),
     );
   });
 

@@ -14,3 +14,4 @@ tls:
   enabled: true
   secretName: invoicing-tls
   clientMtls: true # Only holders of a certificate can call what is exposed.
+  clientCaSecretName: invoicing-client-ca

@@ -15,8 +15,9 @@ test("the chart runs the image of this release", () => {
 });
 
 describe.skipIf(isMissing("helm"))("the chart", () => {
-  const tls = ["--set", "tls.enabled=true,tls.secretName=oracle-tls"];
+  const tls = ["--set", "tls.enabled=true,tls.secretName=oracle-tls,access.secretName=rules"];
   const example = ["--values", "examples/invoicing/values.yaml"];
+  const single = ["--values", "deploy/helm/values/single-node.yaml"];
   const postgres = ["--values", "deploy/helm/values/postgres.yaml"];
 
   test("gives the nodes names before they are ready, and starts them in parallel", () => {
@@ -39,6 +40,21 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
       "a CA for clients that nothing would check",
       [...tls, "--set", "tls.clientCaSecretName=clients"],
       "tls.clientCaSecretName needs tls.enabled and tls.clientMtls",
+    ],
+    [
+      "client certificates that could join the cluster",
+      [...tls, "--set", "tls.clientMtls=true"],
+      "tls.clientMtls needs tls.clientCaSecretName",
+    ],
+    [
+      "the nodes' Secret as the CA for clients",
+      [...tls, "--set", "tls.clientMtls=true,tls.clientCaSecretName=oracle-tls"],
+      "a Secret other than tls.secretName",
+    ],
+    [
+      "a waiver as a string",
+      [...tls, "--set-string", "access.allowUnauthenticatedCalls=false"],
+      "allowUnauthenticatedCalls",
     ],
     ["four nodes", [...tls, "--set", "replicas=4"], "replicas is 4, but must be 1, 3, 5 or 7"],
     [
@@ -94,6 +110,35 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
     expect(render(...args).error).toContain(message);
   });
 
+  const WAIVER = "TSORACLE_ALLOW_UNAUTHENTICATED_CALLS";
+  const extraEnv = (name: string, value: string) =>
+    ["--set-json", `extraEnv=${JSON.stringify([{ name, value }])}`] as const;
+
+  test.each([
+    ["a single server", ["--set", "driver=file"]],
+    ["servers on PostgreSQL", [...postgres, "--set", "access=null"]],
+    ["a cluster with TLS", [...tls, "--set", "access.secretName="]],
+    ["a cluster with an insecure peer port", ["--set", "tls.allowInsecurePeer=true"]],
+    ["an application", [...example, "--set", "tls.clientMtls=false,tls.clientCaSecretName="]],
+    ["a network policy", ["--set", "driver=file,networkPolicy.clientsFrom[0].ipBlock.cidr=::/0"]],
+    ["a waiver that is off", ["--set", "driver=file", ...extraEnv(WAIVER, "false")]],
+  ])("refuses an open client port: %s", (_, args) => {
+    expect(render(...args).error).toContain("set access.allowUnauthenticatedCalls");
+  });
+
+  test.each([
+    ["access rules", ["--set", "access.secretName=rules"], 0],
+    ["access rules in the image", extraEnv("TSORACLE_ACCESS", "/app/access.json"), 0],
+    ["client certificates", ["--set", "tls.enabled=true,tls.secretName=a,tls.clientMtls=true"], 0],
+    ["the waiver", ["--set", "access.allowUnauthenticatedCalls=true"], 1],
+    ["the waiver's variable", extraEnv(WAIVER, "true"), 1],
+    ["both", ["--set", "access.allowUnauthenticatedCalls=true", ...extraEnv(WAIVER, "true")], 1],
+  ])("runs a single server with %s", (_, args, waivers) => {
+    const { text, error } = render("--set", "driver=file", ...args);
+    expect(text, error).toContain("kind: StatefulSet");
+    expect(text.split(WAIVER)).toHaveLength(waivers + 1);
+  });
+
   test("stops no pods whose nodes may still be members", async () => {
     const { error } = await renderUpgrade({ pods: 5 }, ...tls, "--set", "replicas=3");
     expect(error).toContain(
@@ -130,7 +175,7 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
   });
 
   test.each([
-    [{ pods: 1 }, ["--set", "driver=file"], "driver is file, but this release runs paxos"],
+    [{ pods: 1 }, single, "driver is file, but this release runs paxos"],
     [{ pods: 3 }, postgres, "driver is postgres, but this release runs paxos"],
     [{ pods: 3, driver: "postgres" }, tls, "driver is paxos, but this release runs postgres"],
     [{ pods: undefined }, postgres, "the volume data-oracle-0 belongs to an earlier release"],
@@ -179,7 +224,13 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
   });
 
   test("renders without the values that an older chart did not have", () => {
-    const newer = ["access", "postgres", "shrinkTo", "listenAddress", "updateStrategy"];
+    const newer = [
+      "access.allowUnauthenticatedCalls",
+      "postgres",
+      "shrinkTo",
+      "listenAddress",
+      "updateStrategy",
+    ];
     const values = [
       ...newer,
       "application",
@@ -193,10 +244,10 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
   });
 
   test("replaces a single node before others join it", async () => {
-    const single = { pods: 1, driver: "file" } as const;
-    const { error } = await renderUpgrade(single, ...tls, "--set", "replicas=3");
+    const server = { pods: 1, driver: "file" } as const;
+    const { error } = await renderUpgrade(server, ...tls, "--set", "replicas=3");
     expect(error).toContain("upgrade with replicas=1 first, and then with replicas=3");
-    expect((await renderUpgrade(single, ...tls, "--set", "replicas=1")).text).toContain(
+    expect((await renderUpgrade(server, ...tls, "--set", "replicas=1")).text).toContain(
       "replicas: 1",
     );
   });
@@ -217,7 +268,7 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
       const pending = { pods: 1, podDriver: "file", down } as const;
       expect((await upgrade(pending, 3)).error).toContain("delete the pod oracle-0");
       expect((await upgrade(pending, 1)).text).toContain("replicas: 1");
-      expect((await renderUpgrade(pending, "--set", "driver=file")).text).toContain("value: file");
+      expect((await renderUpgrade(pending, ...single)).text).toContain("value: file");
       expect((await upgrade({ pods: 1 }, 3)).text).toContain("replicas: 3");
     },
   );

@@ -11,6 +11,7 @@ import { createToken } from "../../../src/server/access/rules.ts";
 import { ENTRYPOINT, commandLine as runEntrypoint } from "../../support/processes/pods.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { COMMAND } from "../../support/processes/server-process.ts";
+import { issue } from "../../support/wire/certificates.ts";
 
 const POD = {
   REPLICAS: "3",
@@ -196,6 +197,39 @@ describe("the entrypoint", () => {
         stderr: expect.stringContaining("CLIENT_CA_FILE"),
       });
     }
+  });
+
+  test("refuses a CA for clients whose certificates could join the cluster", () => {
+    const nodes = issue("nodes", { isCa: true });
+    const clients = issue("clients", { isCa: true });
+    const signed = issue("signed", { isCa: true, by: nodes });
+    const CLIENT_CA_FILE = join(directory, "clients.crt");
+    writeFileSync(join(directory, "tls.crt"), "");
+    const start = (DRIVER: string, peerCas: string | Buffer, clientCas: string | Buffer) => {
+      writeFileSync(join(directory, "ca.crt"), peerCas);
+      writeFileSync(CLIENT_CA_FILE, clientCas);
+      return commandLine({
+        ...POD,
+        DRIVER,
+        TLS_DIR: directory,
+        CLIENT_MTLS: "true",
+        CLIENT_CA_FILE,
+      });
+    };
+    for (const [peerCas, clientCas] of [
+      [nodes.cert, nodes.cert],
+      [nodes.cert, signed.cert],
+      [signed.cert, signed.cert],
+      [nodes.cert, `${clients.cert}\n${nodes.cert}`],
+      [`${nodes.cert}\n${clients.cert}`, clients.cert],
+    ] as const) {
+      expect(start("paxos", peerCas, clientCas)).toMatchObject({
+        status: 2,
+        stderr: expect.stringContaining("clients could join the cluster"),
+      });
+    }
+    expect(start("paxos", nodes.cert, clients.cert).status).toBe(0);
+    expect(start("file", nodes.cert, nodes.cert).status).toBe(0);
   });
 
   test("uses one set of certificates for clients and nodes", () => {

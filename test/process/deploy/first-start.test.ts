@@ -109,6 +109,25 @@ describe("a container", () => {
     expect(existsSync(at("other"))).toBe(false);
   });
 
+  test.each([
+    ["a single server", () => []],
+    ["an application", () => ["--app", create("app.mjs", APPLICATION)]],
+  ])("of %s refuses an open port before it looks for data", async (_, createArguments) => {
+    const open = { TSORACLE_LISTEN: listen.replace("127.0.0.1", "0.0.0.0") };
+    const args = createArguments();
+    expect(await start(open, ...args).ended).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining("--allow-unauthenticated-calls"),
+    });
+    for (const waived of [
+      start(open, ...args, "--allow-unauthenticated-calls"),
+      start({ ...open, TSORACLE_ALLOW_UNAUTHENTICATED_CALLS: "true" }, ...args),
+    ]) {
+      expect((await waived.ended).stderr).toContain("has no data");
+    }
+    expect(readdirSync(at("data"))).toEqual([]);
+  });
+
   test("creates no default directory for the separate command `serve`", async () => {
     expect(await start({}, "serve", "file").ended).toMatchObject({ code: 2 });
     expect(await start({ REQUIRE_DATA: "true" }, "serve", "--init").ended).toMatchObject({

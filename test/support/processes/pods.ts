@@ -64,6 +64,8 @@ export class Pods {
   readonly #ports: readonly number[];
   /** Further values of the chart, each with a leading comma. */
   #values = "";
+  /** The values that say who may call. The example's own values require client certificates. */
+  #callers = ",access.allowUnauthenticatedCalls=true";
   /** The variables that Kubernetes reads from Secrets. */
   #secrets: Readonly<Record<string, string>> = {};
   /** The parent of the pods' archive volumes, if they run the invoicing example. */
@@ -73,11 +75,12 @@ export class Pods {
     this.#ports = ports;
     this.#tls = this.#processes.directory();
     for (const [file, name] of [
-      ["node.pem", "tls.crt"],
-      ["node.key", "tls.key"],
-      ["authority.pem", "ca.crt"],
+      ["nodes/node.pem", "tls.crt"],
+      ["nodes/node.key", "tls.key"],
+      ["nodes/authority.pem", "ca.crt"],
+      ["members/authority.pem", "client-ca.crt"],
     ] as const) {
-      copyFileSync(locatePem(`nodes/${file}`), join(this.#tls, name));
+      copyFileSync(locatePem(file), join(this.#tls, name));
     }
   }
 
@@ -89,7 +92,7 @@ export class Pods {
   restrictClients(ca: string, access: object): void {
     copyFileSync(ca, join(this.#tls, "client-ca.crt"));
     writeFileSync(join(this.#tls, "access.json"), JSON.stringify(access));
-    this.#values = ",tls.clientMtls=true,tls.clientCaSecretName=clients,access.secretName=access";
+    this.#callers = ",tls.clientMtls=true,tls.clientCaSecretName=clients,access.secretName=access";
   }
 
   /** Sets `server.requireData` for the pods that start from now on. */
@@ -106,6 +109,7 @@ export class Pods {
   /** Runs the invoicing example, with its values for the chart. */
   runExample(): void {
     this.#archives = this.#processes.directory();
+    this.#callers = "";
   }
 
   /** The place of the example's archive, which survives `loseVolume`. */
@@ -118,6 +122,18 @@ export class Pods {
     const read = (name: string) => readFileSync(join(this.#tls, name));
     const tls = { cert: read("tls.crt"), key: read("tls.key"), ca: read("ca.crt") };
     return { endpoints: `127.0.0.1:${this.#port("tso", pod)}`, tls };
+  }
+
+  /** Starts a node outside the release, which asks the first pod to admit it. */
+  async startOutsider(cert: string, key: string): Promise<Running> {
+    const [client, peer] = (await reservePorts(2)).map((port) => `127.0.0.1:${port}`);
+    return this.#processes.start([
+      ...["serve", "paxos", "--data-dir", this.#processes.directory()],
+      ...["--join", `127.0.0.1:${this.#port("peer", 0)}`],
+      ...["--advertise", `${client}`, "--peer-advertise", `${peer}`],
+      ...["--peer-tls-cert", cert, "--peer-tls-key", key],
+      ...["--peer-tls-ca", `${join(this.#tls, "ca.crt")},${join(this.#tls, "client-ca.crt")}`],
+    ]);
   }
 
   /** Starts a pod's container, as the chart configures it for these values. */
@@ -220,7 +236,7 @@ export class Pods {
   }
 
   #helmArguments(replicas: number, driver: string): readonly string[] {
-    const values = `driver=${driver},replicas=${replicas},tls.enabled=true,tls.secretName=oracle-tls${this.#values}`;
+    const values = `driver=${driver},replicas=${replicas},tls.enabled=true,tls.secretName=oracle-tls${this.#callers}${this.#values}`;
     const file = this.#archives === undefined ? [] : ["--values", "examples/invoicing/values.yaml"];
     return [...file, "--set", values];
   }

@@ -1,4 +1,4 @@
-/** Deliberate bugs that make the status permit a stop which ends the service. */
+/** Deliberate bugs that make the status permit a stop which ends the service, or reveal data. */
 import type { Mutant } from "./mutant.ts";
 
 const FINDINGS = "src/server/findings/";
@@ -59,5 +59,23 @@ export const STATUS_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: ["test/unit/cli/status-health.test.ts"],
+  },
+  {
+    name: "status: the monitoring port quotes exceptions",
+    edits: [
+      {
+        file: "src/server/monitoring/status-watch.ts",
+        find: "concealExceptions(this.#server.readings())",
+        replace: "this.#server.readings()",
+      },
+    ],
+    tests: ["test/process/server/access/concealed-status.test.ts"],
+  },
+  {
+    name: "status: a loopback port answers for any name",
+    edits: [
+      { file: "src/lib/net/host-header.ts", find: "!isLoopbackHost(boundIp)", replace: "true" },
+    ],
+    tests: ["test/process/server/http/host-names.test.ts"],
   },
 ];

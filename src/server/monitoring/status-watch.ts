@@ -2,6 +2,7 @@
 
 import { DURATION_BOUNDS_S } from "../../lib/base/measures.ts";
 import type { Finding } from "../findings/finding.ts";
+import { concealExceptions } from "../rpc/concealed-status.ts";
 import type { ServerReadings } from "../rpc/readings.ts";
 import { StatusHistory } from "./history.ts";
 import { findMeasuredProblems } from "./measured-findings.ts";
@@ -43,7 +44,7 @@ export class StatusWatch {
   /** Returns the content of `/status.json`. */
   status(): Status {
     return statusOf({
-      server: this.#server.readings(),
+      server: concealExceptions(this.#server.readings()),
       process: this.#process,
       history: this.#history,
       nowMs: now(),

@@ -286,7 +286,7 @@ property(
       log: fc.option(anyLog.map(logStatus), { nil: undefined }),
     }),
     fc.record({
-      fault: mostly(undefined, "x"),
+      hasFailed: mostly(false, true),
       isStopping: mostly(false, true),
       isStarting: mostly(false, true),
     }),

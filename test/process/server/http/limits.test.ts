@@ -11,7 +11,7 @@ import { issue, pair } from "../../../support/wire/certificates.ts";
 
 const NEXT = "POST /v1/sequences/invoices/next";
 const rawNext = (claim: number) =>
-  `${NEXT} HTTP/1.1\r\nhost: a\r\nidempotency-key: raw-${claim}\r\n\r\n`;
+  `${NEXT} HTTP/1.1\r\nhost: localhost\r\nidempotency-key: raw-${claim}\r\n\r\n`;
 
 /** Sends `bytes`, and collects what arrives until the server closes the connection. */
 async function open(address: string | undefined, bytes: string, ca?: Buffer) {
@@ -41,6 +41,7 @@ async function openPort(options: Partial<HttpPortOptions>): Promise<string> {
     allowTokensWithoutTls: false,
     nameOf: () => undefined,
     findTakingRefusal: () => undefined,
+    reliesOnLoopback: () => true,
     reportBug: String,
     ...options,
   });
@@ -80,7 +81,7 @@ test("a second claim is noticed behind thousands of headers", async () => {
 
 test("a client that stops sending is disconnected", async () => {
   const address = await openPort({ receiveMs: 200 });
-  const head = "POST /v1/timestamps HTTP/1.1\r\nhost: a\r\n";
+  const head = "POST /v1/timestamps HTTP/1.1\r\nhost: localhost\r\n";
   for (const bytes of ["", head, `${head}content-length: 2\r\n\r\n{`]) {
     expect(await (await open(address, bytes)).closed).toMatch(/^HTTP\/1\.1 408 .*not-applied/s);
   }
@@ -90,7 +91,7 @@ test("connections are bounded, and a refusal is logged", async () => {
   const logged: LogFields[] = [];
   const logger = { ...silentLogger, warn: (fields: LogFields) => void logged.push(fields) };
   const address = await openPort({ connectionsMax: 1, logger });
-  const request = "GET /v1/openapi.json HTTP/1.1\r\nhost: a\r\n\r\n";
+  const request = "GET /v1/openapi.json HTTP/1.1\r\nhost: localhost\r\n\r\n";
   await expect.poll((await open(address, request)).statuses).toEqual([200]);
   expect(await (await open(address, request)).closed).toBe("");
   expect(logged).toMatchObject([{ event: "connection-refused", connectionsMax: 1 }]);
@@ -153,7 +154,7 @@ test("a lease does not go to a waiting client that may have left", async () => {
   const body = { holder: "a", ttlMs: 60_000, waitMs: 1_000 };
   const { id } = (await send(line, { body })).body;
   const json = JSON.stringify(body);
-  const request = `${line} HTTP/1.1\r\nhost: a\r\ncontent-length: ${json.length}\r\n\r\n${json}`;
+  const request = `${line} HTTP/1.1\r\nhost: localhost\r\ncontent-length: ${json.length}\r\n\r\n${json}`;
   const { socket, closed } = await open(server.httpAddress, request);
   await once(socket.end(), "finish");
   await send("GET /v1/openapi.json");

@@ -68,8 +68,14 @@ async function fetched(port: BoundedHttpPort, path = "/x", agent?: Agent): Promi
 describe.concurrent("requests", () => {
   test("HEAD has the headers of GET, and no body", async () => {
     const port = await open();
-    const head = await said(port, "HEAD /some HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
-    const whole = await said(port, "GET /some HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
+    const head = await said(
+      port,
+      "HEAD /some HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n",
+    );
+    const whole = await said(
+      port,
+      "GET /some HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n",
+    );
     const withoutDate = (answer: string): string => answer.replace(/\r\ndate: [^\r]*/i, "");
     expect(whole).toMatch(/^HTTP\/1\.1 200 OK\r\n.*content-length: 6\r\n.*\r\n\r\n\/some\n$/s);
     expect(`${withoutDate(head)}/some\n`).toBe(withoutDate(whole));
@@ -78,18 +84,20 @@ describe.concurrent("requests", () => {
   test("other methods are refused immediately, whatever body follows", async () => {
     const port = await open();
     for (const method of ["POST", "PUT", "DELETE", "OPTIONS", "PATCH"]) {
-      const sent = `${method} /x HTTP/1.1\r\nhost: x\r\ncontent-length: 1000000\r\n\r\nbegun`;
+      const sent = `${method} /x HTTP/1.1\r\nhost: localhost\r\ncontent-length: 1000000\r\n\r\nbegun`;
       expect(await said(port, sent)).toMatch(/^HTTP\/1\.1 405 .*\r\nallow: GET, HEAD\r\n/s);
     }
-    expect(await said(port, "FROB /x HTTP/1.1\r\nhost: x\r\n\r\n")).toMatch(/^HTTP\/1\.1 400 /);
-    expect(await said(port, "CONNECT x:1 HTTP/1.1\r\nhost: x\r\n\r\n")).toBe("");
+    expect(await said(port, "FROB /x HTTP/1.1\r\nhost: localhost\r\n\r\n")).toMatch(
+      /^HTTP\/1\.1 400 /,
+    );
+    expect(await said(port, "CONNECT x:1 HTTP/1.1\r\nhost: localhost\r\n\r\n")).toBe("");
   });
 
   test("a path of 100 kB is refused, and one of 8,000 bytes is answered", async () => {
     const port = await open();
     const long = `/${"x".repeat(7_999)}`;
     expect(await fetched(port, long)).toBe(`${long}\n`);
-    const sent = `GET /${"x".repeat(100_000)} HTTP/1.1\r\nhost: x\r\n\r\n`;
+    const sent = `GET /${"x".repeat(100_000)} HTTP/1.1\r\nhost: localhost\r\n\r\n`;
     expect(await said(port, sent)).toMatch(/^(HTTP\/1\.1 431 .*)?$/s);
   });
 
@@ -107,7 +115,7 @@ describe.concurrent("requests", () => {
     const second = await fetched(port, "/b?c=d", agent);
     expect([first, second]).toEqual(["/a\n", "/b\n"]);
     expect(Object.values(agent.freeSockets).flat()).toHaveLength(1);
-    const absolute = `GET http://${port.address}/livez HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n`;
+    const absolute = `GET http://${port.address}/livez HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n`;
     expect(await said(port, absolute)).toContain("\r\n\r\n/livez\n");
   });
 
@@ -117,7 +125,7 @@ describe.concurrent("requests", () => {
       if (path === "/late") return made.promise;
       throw new Error("nothing to tell");
     });
-    expect(await said(port, "GET /x HTTP/1.0\r\n\r\n")).toMatch(/ 500 .*nothing to tell\n$/s);
+    expect(await said(port, "GET /x HTTP/1.0\r\n\r\n")).toMatch(/ 500 .*to see the exception\n$/s);
     const gone = request(`http://${port.address}/late`).end();
     gone.on("error", () => undefined);
     await once(gone, "socket");
@@ -132,7 +140,7 @@ describe.concurrent("bounds", () => {
     const port = await open({ requestMs: 50 });
     const half = said(port, "GET /x HTTP/1.1\r\nhos");
     const nothing = said(port, "");
-    const afterOne = said(port, "GET /x HTTP/1.1\r\nhost: x\r\n\r\nGET /y HTTP/1.1\r\nhos");
+    const afterOne = said(port, "GET /x HTTP/1.1\r\nhost: localhost\r\n\r\nGET /y HTTP/1.1\r\nhos");
     expect(await half).toMatch(/^HTTP\/1\.1 408 /);
     expect(await nothing).toMatch(/^HTTP\/1\.1 408 /);
     expect(await afterOne).toMatch(/^HTTP\/1\.1 200 .*HTTP\/1\.1 408 /s);
@@ -140,12 +148,14 @@ describe.concurrent("bounds", () => {
 
   test("a connection without requests is closed", async () => {
     const port = await open({ idleMs: 50 });
-    expect(await said(port, "GET /x HTTP/1.1\r\nhost: x\r\n\r\n")).toContain("\r\n\r\n/x\n");
+    expect(await said(port, "GET /x HTTP/1.1\r\nhost: localhost\r\n\r\n")).toContain(
+      "\r\n\r\n/x\n",
+    );
   });
 
   test("a reader that does not read is closed, also if it reads a little now and then", async () => {
     const port = await open({ answerMs: 300 }, () => LARGE);
-    const slow = await rawConnection(port, "GET /x HTTP/1.1\r\nhost: x\r\n\r\n");
+    const slow = await rawConnection(port, "GET /x HTTP/1.1\r\nhost: localhost\r\n\r\n");
     const cutOff = closed(slow);
     let read = 0;
     const sips = setInterval(() => {
@@ -161,14 +171,14 @@ describe.concurrent("bounds", () => {
   test("a flood of requests on one connection ends it", async () => {
     const never = withResolvers<HttpAnswer>();
     const port = await open({}, () => never.promise);
-    expect(await said(port, "GET /x HTTP/1.1\r\nhost: x\r\n\r\n".repeat(1_000))).toBe("");
+    expect(await said(port, "GET /x HTTP/1.1\r\nhost: localhost\r\n\r\n".repeat(1_000))).toBe("");
   });
 
   test("at the connection limit, the one that has gone longest without a response is closed", async () => {
     const port = await open({ connectionsMax: 3 }, (path) =>
       path === "/large" ? LARGE : textAnswer(200, path),
     );
-    const ask = "GET /x HTTP/1.1\r\nhost: x\r\n\r\n";
+    const ask = "GET /x HTTP/1.1\r\nhost: localhost\r\n\r\n";
     const ended: string[] = [];
     const named = async (name: string, sent: string): Promise<Socket> => {
       const socket = await rawConnection(port, sent);
@@ -178,7 +188,7 @@ describe.concurrent("bounds", () => {
     const scraper = await named("scraper", ask);
     scraper.resume();
     await once(scraper, "data");
-    const slow = await named("slow", "GET /large HTTP/1.1\r\nhost: x\r\n\r\n");
+    const slow = await named("slow", "GET /large HTTP/1.1\r\nhost: localhost\r\n\r\n");
     await once(slow, "readable");
     const silent = await named("silent", "");
     scraper.write(ask);
@@ -200,8 +210,8 @@ describe.concurrent("bounds", () => {
   test("closing waits for no reader, and for no answer", async () => {
     const never = withResolvers<HttpAnswer>();
     const port = await open({}, (path) => (path === "/large" ? LARGE : never.promise));
-    const slow = await rawConnection(port, "GET /large HTTP/1.1\r\nhost: x\r\n\r\n");
-    const patient = await rawConnection(port, "GET /x HTTP/1.1\r\nhost: x\r\n\r\n");
+    const slow = await rawConnection(port, "GET /large HTTP/1.1\r\nhost: localhost\r\n\r\n");
+    const patient = await rawConnection(port, "GET /x HTTP/1.1\r\nhost: localhost\r\n\r\n");
     await once(slow, "readable");
     port.close();
     const [part, nothing] = await Promise.all([received(slow), received(patient)]);

@@ -116,7 +116,7 @@ describe("a single node", () => {
     sockets.push(...slow);
     for (const socket of slow) {
       socket.on("error", () => undefined);
-      socket.write("GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n");
+      socket.write("GET /metrics HTTP/1.1\r\nhost: localhost\r\n\r\n");
     }
     await Promise.all(slow.map((socket) => once(socket, "connect")));
     await expectAnswers(address);

@@ -41,7 +41,7 @@ test("answers for the server until it is closed, and closing it twice does no ha
   await expect(ask("/livez")).rejects.toThrow();
 });
 
-test("a server that has stopped by itself is not alive", async () => {
+test("a server that has stopped by itself is not alive, and does not quote the exception", async () => {
   let isBroken = false;
   const clock = (): number => {
     if (isBroken) throw new Error("the clock is gone");
@@ -52,8 +52,10 @@ test("a server that has stopped by itself is not alive", async () => {
   await waitUntilServing(server);
   isBroken = true;
   await expect(server.done).rejects.toThrow("the clock is gone");
-  expect(await ask("/livez")).toMatch(/^503 this node has stopped: .*the clock is gone\n$/);
-  expect(await ask("/readyz")).toMatch(/^503 this node has stopped: .*the clock is gone\n$/);
+  expect(await ask("/livez")).toBe("503 this node has stopped: see its log for the cause\n");
+  expect(await ask("/readyz")).toBe(await ask("/livez"));
+  expect(await ask("/status.json")).toContain("last fault: (the reason is in the log");
+  expect(await ask("/status.json")).not.toContain("the clock is gone");
 });
 
 test("serves an embedder's own registry as it is, with what was registered in it", async () => {
@@ -90,7 +92,7 @@ test("a failure to read the metrics fails only that request", async () => {
     },
   };
   const { ask } = await start({ registry });
-  expect(await ask("/metrics")).toBe("500 a gauge has failed\n");
+  expect(await ask("/metrics")).toMatch(/^500 a metric or logStatus has thrown: [^:]+$/);
   isBroken = false;
   expect(await ask("/metrics")).toBe("200 fine 1\n");
 });

@@ -149,9 +149,9 @@ describe.skipIf(isMissing("chromium"))("the status page", () => {
     const { members } = logStatus();
     const port = await openPort({
       ...followerReadings({
-        lastFault: evil,
         members: members.map((member) => ({ ...member, endpoint: evil })),
       }),
+      lastFault: evil,
       version: evil,
     });
     await open(port.url, PHONE);

@@ -28,7 +28,7 @@ const FORMING: LogStatus = {
 
 const stateOf = (readings: Partial<ServerReadings>, rest: Partial<NodeState> = {}): NodeState => ({
   readings: { ...IDLE, ...readings },
-  fault: undefined,
+  hasFailed: false,
   isStopping: false,
   ...rest,
 });
@@ -83,7 +83,7 @@ test("only the node that serves is ready for a balancer that needs the leader", 
 });
 
 test("a node that is not ready says why", () => {
-  expect(ready({ readings: undefined, fault: undefined, isStopping: false })).toBe(
+  expect(ready({ readings: undefined, hasFailed: false, isStopping: false })).toBe(
     "503 this node is opening its data",
   );
   expect(ready(stateOf({ log: FORMING }))).toMatch(
@@ -96,8 +96,8 @@ test("a node that is not ready says why", () => {
   expect(ready(stateOf({ serving: true }, { isStopping: true }))).toBe(
     "503 this node is shutting down",
   );
-  expect(ready(stateOf({ serving: true }, { fault: "EIO" }))).toBe(
-    "503 this node has stopped: EIO",
+  expect(ready(stateOf({ serving: true }, { hasFailed: true }))).toBe(
+    "503 this node has stopped: see its log for the cause",
   );
 });
 
@@ -107,9 +107,9 @@ test("a write that has been in flight for more than 10 s keeps a node from being
 });
 
 test("a node is alive until it has stopped by itself", () => {
-  expect(liveness({ fault: undefined }).isHealthy).toBe(true);
-  expect(liveness({ fault: "TSO_STORAGE: EIO" })).toEqual({
+  expect(liveness({ hasFailed: false }).isHealthy).toBe(true);
+  expect(liveness({ hasFailed: true })).toEqual({
     isHealthy: false,
-    text: "this node has stopped: TSO_STORAGE: EIO",
+    text: "this node has stopped: see its log for the cause",
   });
 });

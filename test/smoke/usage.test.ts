@@ -192,7 +192,7 @@ describe("the location of the state", () => {
     [`serve postgres ${pg} --listen 127.0.0.1:0`, ["port 0"]],
     [`serve postgres ${pg} --postgres-password-file ./none`, ["./none", "ENOENT"]],
     ["serve postgres --print-schema --postgres-schema pg_x", ['"pg_x"']],
-    [`serve postgres --postgres-uri=${url}`, ["--postgres-uri", "user:***@"]],
+    [`serve postgres --postgres-uri=${url}`, ["--postgres-uri=***"]],
     [`serve postgres --advertise postgres://ADDRESS/db?password=s3cret`, ["password=***"]],
     [`doctor --data-dir ${url}`, ["--data-dir", "is a URL"]],
     [`doctor ${pg} ${etcd}`, ["--etcd-endpoints", "--postgres-url"]],

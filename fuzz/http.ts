@@ -35,6 +35,7 @@ await main({
     'POST /v1/sequences/a/b/next\n\n{"claim":"é","first":"1000","since":"2020-01-31T12:00:00Z"}',
     "GET /v1/sequences/a\n\n",
     'POST /v1/leases\n\n{"holder":"a","holderEpoch":"1","ttlMs":5000}',
+    'POST /v1/leases\n\n{"holder":"abc","ttlMs":5000}',
     'POST /v1/leases/exclusive\n\n{"holder":"ab","ttlMs":5000,"waitMs":0}',
     "POST /v1/leases/1798300813000/renew\n\n",
     "HEAD http://localhost/v1/sequences/a\n\n",

@@ -3,9 +3,77 @@ import type { Mutant } from "./mutant.ts";
 
 const COMPETITION = ["test/sim/client/lease-competition.test.ts"] as const;
 const CASES = ["test/sim/client/exclusive-leases.test.ts"] as const;
+const NESTING = ["test/sim/client/lease-nesting.property.test.ts"] as const;
 const SERVER = "src/server/requests/leases.ts";
 
 export const LEASE_MUTANTS: readonly Mutant[] = [
+  {
+    name: "exclusive lease: withLease takes over by default",
+    breaks: ["exclusive-leases"],
+    edits: [
+      {
+        file: "src/client/with-lease.ts",
+        find: '"wait-while-served" : "wait"',
+        replace: '"take-over" : "take-over"',
+      },
+    ],
+    tests: COMPETITION,
+  },
+  {
+    name: "exclusive lease: acquireLease shares a holder epoch by default",
+    breaks: ["exclusive-leases"],
+    edits: [
+      {
+        file: "src/client/oracle-client.ts",
+        find: "if (options.holderEpoch === undefined) {",
+        replace: "if (false) {",
+      },
+      {
+        file: "src/client/oracle-client.ts",
+        find: '"holderEpoch", options.holderEpoch)',
+        replace: '"holderEpoch", options.holderEpoch ?? 0n)',
+      },
+    ],
+    tests: CASES,
+  },
+  {
+    name: "exclusive lease: a default call waits through an outage",
+    breaks: ["exclusive-leases"],
+    edits: [
+      {
+        file: "src/client/with-lease.ts",
+        find: '"wait-while-served" : "wait"',
+        replace: '"wait" : "wait"',
+      },
+    ],
+    tests: CASES,
+  },
+  {
+    name: "exclusive lease: a failed caller's lease keeps its client out",
+    breaks: ["exclusive-leases"],
+    edits: [{ file: "src/client/exclusive-lease.ts", find: "this.#abandon();", replace: "" }],
+    tests: CASES,
+  },
+  {
+    name: "exclusive lease: a nested call through another client waits",
+    breaks: ["exclusive-leases"],
+    edits: [
+      { file: "src/client/exclusive-lease.ts", find: "this.#refuseIfNested(answer);", replace: "" },
+    ],
+    tests: NESTING,
+  },
+  {
+    name: "exclusive lease: a finished function still encloses calls",
+    breaks: ["exclusive-leases"],
+    edits: [
+      {
+        file: "src/client/with-lease.ts",
+        find: "isHeld: () => keeper.isHeld()",
+        replace: "isHeld: () => true",
+      },
+    ],
+    tests: NESTING,
+  },
   {
     name: "exclusive lease: superseded leases are ignored",
     breaks: ["exclusive-leases"],
@@ -45,7 +113,7 @@ export const LEASE_MUTANTS: readonly Mutant[] = [
       {
         file: "src/client/exclusive-lease.ts",
         find: "const renewed = await client.renewLease(id, this.#limits());",
-        replace: "const renewed = { upperBoundMs };",
+        replace: "const renewed = grant;",
       },
     ],
     tests: COMPETITION,

@@ -32,7 +32,9 @@ const ASKS: readonly Ask[] = [
   (client, options) => client.getSeq("orders", 1, { ...options, claim: `order-${below(CLAIMS)}` }),
   // Leases that are not released expire before the next measurement.
   (client, options, caller) =>
-    client.withLease(caller, { ...options, ttlMs: 5_000 }, () => delay(below(SOON_MS))),
+    client.withLease(caller, { ...options, ifHeld: "take-over", ttlMs: 5_000 }, () =>
+      delay(below(SOON_MS)),
+    ),
 ];
 
 const answered: End = async (_client, ask) => {

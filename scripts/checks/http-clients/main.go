@@ -43,7 +43,7 @@ func main() {
 	check(err == nil, err)
 	_, _, err = api.RenewLease(ctx, lease.Id).Execute()
 	check(err.(*tso.GenericOpenAPIError).Model().(tso.Problem).Code == "TSO_LEASE_LOST", err)
-	takeover := tso.AcquireLeaseRequest{Holder: "go-2", HolderEpoch: "1", TtlMs: 60000}
+	takeover := tso.AcquireLeaseRequest{Holder: "go-2", HolderEpoch: tso.PtrString("1"), TtlMs: 60000}
 	must(api.AcquireLease(ctx).AcquireLeaseRequest(takeover).Execute())
 
 	// The application's command and queries.

@@ -176,15 +176,20 @@ export const ROUTES: readonly Route[] = [
     id: "acquireLease",
     method: "POST",
     path: "/v1/leases",
-    summary: "Acquire a lease, superseding any lease of this holder with a lower holder epoch",
-    calls: ["acquireLease"],
+    summary: "Acquire a lease if it is free, or take it over with a holder epoch",
+    calls: ["getTs", "acquireExclusiveLease", "acquireLease"],
     body: {
       holder,
-      holderEpoch: u64("Identifies this run of the holder. The same value returns the same lease."),
+      holderEpoch: optional(
+        u64(
+          "Acquires the lease even if it is held: a higher value supersedes it, and the same value returns it.",
+        ),
+      ),
       ttlMs,
     },
     answer: lease,
     run: async ({ holder, holderEpoch, ttlMs }, { oracle }) => {
+      if (holderEpoch === undefined) return acquireFreeLease({ holder, ttlMs }, oracle);
       const granted = await oracle.call("acquireLease", {
         holder: Buffer.from(holder),
         holderEpoch: BigInt(holderEpoch),
@@ -197,7 +202,7 @@ export const ROUTES: readonly Route[] = [
     id: "acquireExclusiveLease",
     method: "POST",
     path: "/v1/leases/exclusive",
-    summary: "Acquire a lease only if it is free",
+    summary: "Acquire a lease if it is free, with a request that can wait and be repeated",
     calls: ["getTs", "acquireExclusiveLease"],
     body: {
       holder,
@@ -212,23 +217,7 @@ export const ROUTES: readonly Route[] = [
       ),
     },
     answer: lease,
-    run: async ({ holder, ttlMs, waitMs = 0, holderEpoch }, { oracle }) => {
-      const request = {
-        holder: Buffer.from(holder),
-        holderEpoch: await resolveHolderEpoch(holderEpoch, oracle),
-        ttlMs: BigInt(ttlMs),
-      };
-      let answer = await oracle.call("acquireExclusiveLease", { ...request, waitMs });
-      // A call that has waited is refused even if the other lease has ended.
-      if (!answer.granted && waitMs > 0 && !oracle.mayHaveLeft) {
-        answer = await oracle.call("acquireExclusiveLease", { ...request, waitMs: 0 });
-      }
-      const { lease, granted, epoch } = answer;
-      invariant(lease !== undefined, "the answer to AcquireExclusiveLease has a lease");
-      if (granted) return formatLease(lease.id, { ...lease, epoch });
-      const until = new Date(Number(lease.expiresAtMs)).toISOString();
-      throw new Problem("TSO_LEASE_HELD", `the lease ${quote(holder)} is held until ${until}`);
-    },
+    run: (body, { oracle }) => acquireFreeLease(body, oracle),
   }),
   route({
     id: "renewLease",
@@ -332,6 +321,39 @@ function route<M extends Method, Body extends Fields, Answer extends Fields | un
     pattern: new RegExp(`^${source}$`),
     run: (bytes, context) => run(readBody(bytes, body), context),
   };
+}
+
+interface FreeLeaseRequest {
+  readonly holder: string;
+  readonly ttlMs: number;
+  readonly waitMs?: number | undefined;
+  readonly holderEpoch?: string | number | undefined;
+}
+
+async function acquireFreeLease(
+  { holder, ttlMs, waitMs = 0, holderEpoch: given }: FreeLeaseRequest,
+  oracle: Oracle<"getTs" | "acquireExclusiveLease">,
+): Promise<Values<typeof lease>> {
+  const holderEpoch = await resolveHolderEpoch(given, oracle);
+  const request = { holder: Buffer.from(holder), holderEpoch, ttlMs: BigInt(ttlMs) };
+  const ask = (waitMs: number) =>
+    oracle.call("acquireExclusiveLease", { ...request, waitMs }).catch((error: unknown) => {
+      const isUnknown = error instanceof Problem && error.code === "TSO_OUTCOME_UNKNOWN";
+      if (!isUnknown || given !== undefined) throw error;
+      // The same request would get another holder epoch, and be refused because of its own lease.
+      throw new Problem(
+        error.code,
+        `the lease ${quote(holder)} may have been granted; to get it, send the request to /v1/leases/exclusive with the holderEpoch ${holderEpoch}, as a string`,
+      );
+    });
+  let answer = await ask(waitMs);
+  // A call that has waited is refused even if the other lease has ended.
+  if (!answer.granted && waitMs > 0 && !oracle.mayHaveLeft) answer = await ask(0);
+  const { lease: found, granted, epoch } = answer;
+  invariant(found !== undefined, "the answer to AcquireExclusiveLease has a lease");
+  if (granted) return formatLease(found.id, { ...found, epoch });
+  const until = new Date(Number(found.expiresAtMs)).toISOString();
+  throw new Problem("TSO_LEASE_HELD", `the lease ${quote(holder)} is held until ${until}`);
 }
 
 /** Callers with the same holder epoch would share the lease, so a constant or a date is refused. */

@@ -228,8 +228,12 @@ describe.concurrent("client commands", () => {
       expiresAtMs: expect.stringMatching(/^\d{13}$/),
       epoch: { hi: "0", lo: "1" },
     };
-    expect(await jsonOf(ask("lease", "acquire", "me", "--json"))).toEqual({
-      leaseId: id,
+    expect(await refusalOf(ask("lease", "acquire", "me"))).toEqual({
+      code: 3,
+      reason: expect.stringContaining(`TSO_LEASE_HELD: the lease "me" is held with token ${id}`),
+    });
+    expect(await jsonOf(ask("lease", "acquire", "you", "--json"))).toEqual({
+      leaseId: expect.stringMatching(/^\d{13}$/),
       ...shape,
     });
     expect(await linesOf(ask("lease", "renew", id))).toEqual([
@@ -351,7 +355,7 @@ describe.concurrent("exit codes", () => {
       "a holder of 129 bytes",
       2,
       ["lease", "acquire", "x".repeat(129)],
-      /TSO_INVALID_ARGUMENT: \S+:\d+: lease holder must be 1\.\.=128 bytes, got 129; requested ttlMs 10000, holder of 129 bytes$/,
+      /TSO_INVALID_ARGUMENT: \S+:\d+: lease holder must be 1\.\.=128 bytes, got 129$/,
     ],
     [
       "a sequence that was never used",

@@ -55,7 +55,7 @@ const CALLS: Readonly<Record<string, (client: OracleClient) => Promise<unknown>>
   listClaims: (client) => client.listClaims("shop/a")[Symbol.asyncIterator]().next(),
   listLeases: (client) => client.listLeases()[Symbol.asyncIterator]().next(),
   acquire: (client) => client.acquireLease("shop-a"),
-  takeOver: (client) => client.withLease("shop-b", {}, () => undefined),
+  takeOver: (client) => client.withLease("shop-b", { ifHeld: "take-over" }, () => undefined),
   wait: (client) => client.withLease("shop-c", { ifHeld: "wait" }, () => undefined),
 };
 

@@ -119,9 +119,7 @@ test("the client's methods work against a real server", async () => {
     (await client.getCurrentMaxSafe()).physicalMs,
   );
   const lease = await client.acquireLease("h");
-  expect((await client.acquireLease("h")).id, "the same lease, for the same holder epoch").toBe(
-    lease.id,
-  );
+  await expect(client.acquireLease("h")).rejects.toMatchObject({ code: "TSO_LEASE_HELD" });
   expect((await client.renewLease(lease.id)).upperBoundMs).toBeGreaterThanOrEqual(
     lease.upperBoundMs,
   );
@@ -130,7 +128,8 @@ test("the client's methods work against a real server", async () => {
   );
   await client.releaseLease(lease.id);
   await expect(client.renewLease(lease.id)).rejects.toMatchObject({ code: "TSO_LEASE_LOST" });
-  await client.acquireLease("h", { holderEpoch: 5n });
+  const { id } = await client.acquireLease("h", { holderEpoch: 5n });
+  expect(await client.acquireLease("h", { holderEpoch: 5n })).toMatchObject({ id });
   await expect(client.acquireLease("h", { holderEpoch: 4n })).rejects.toMatchObject({
     code: "TSO_FENCED",
   });

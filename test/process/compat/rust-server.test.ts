@@ -19,6 +19,8 @@ const NODE_CALLS: Readonly<Record<string, Call>> = {
   listLeases: (client) => toArray(client.listLeases()),
   "getSeq with first": (client) => client.getSeq(KEY, 1, { first: 1n }),
   "getSeq with first and a claim": (client) => client.getSeq(KEY, 1, { first: 1n, claim: "a" }),
+  acquireLease: (client) => client.acquireLease(NAME),
+  withLease: (client) => client.withLease(NAME, () => undefined),
   "withLease that fails": (client) => takeToken(client, NAME),
   "withLease that waits": (client) => new Holder(client, NAME, "wait").release(),
   "numbering with first": (client) => assignOne(client, { first: 1n }),
@@ -47,7 +49,10 @@ test("a server with only tsoracle.v1 refuses them all, and receives no allocatio
   }
   expect([...proxy.calls.keys()].filter((method) => method !== "getTs")).toEqual([]);
 
-  const take = () => client.withLease(NAME, { ttlMs: TTL_MS }, ({ token }) => token);
+  await expect(client.acquireLease(NAME)).rejects.toThrow(/"take-over".*holderEpoch/);
+  await client.acquireLease(NAME, { holderEpoch: 0n });
+  const take = () =>
+    client.withLease(NAME, { ifHeld: "take-over", ttlMs: TTL_MS }, ({ token }) => token);
   const token = await take();
   expect(await take()).toBeGreaterThan(token);
 });

@@ -1,4 +1,4 @@
-/** `withLease` with `ifHeld`, on the real client and server in virtual time. */
+/** Exclusive leases, on the real client and server in virtual time. */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { OracleClient } from "../../../src/client/oracle-client.ts";
 import type { HeldLease, WithLeaseOptions } from "../../../src/client/with-lease.ts";
@@ -25,7 +25,7 @@ describe("on one server", () => {
   /** Holds a lease until `release` is called. */
   function hold(
     client: OracleClient,
-    options: WithLeaseOptions = WAIT,
+    options: WithLeaseOptions = {},
     name = "job",
   ): Promise<{ lease: HeldLease; startedAt: number; release: () => Promise<unknown> }> {
     return new Promise((resolve, reject) => {
@@ -76,6 +76,7 @@ describe("on one server", () => {
   });
 
   test.each([
+    [undefined, true],
     ["wait", true],
     ["fail", true],
     ["take-over", false],
@@ -95,12 +96,12 @@ describe("on one server", () => {
 
   test("a superseded holder keeps others out after its successor has finished", async () => {
     const first = await hold(a);
-    await b.withLease("job", {}, () => undefined);
+    await b.withLease("job", { ifHeld: "take-over" }, () => undefined);
     expect(isHeld(first.lease)).toBe(true);
     await expect(hold(b, { ifHeld: "fail" })).rejects.toMatchObject({ code: "TSO_LEASE_HELD" });
   });
 
-  test.each(["wait", "fail"] as const)(
+  test.each([undefined, "wait", "fail"] as const)(
     "with %s, a caller whose grant was lost gets that lease with a full TTL",
     async (ifHeld) => {
       loseGrant();
@@ -126,9 +127,9 @@ describe("on one server", () => {
     expect(cluster.leaseCount).toBe(0);
   });
 
-  test("waiters outlast an outage that is longer than any deadline", async () => {
+  test('with "wait", waiters outlast an outage that is longer than any deadline', async () => {
     await hold(a);
-    const before = hold(b);
+    const before = hold(b, WAIT);
     await cluster.pass(500);
     cluster.kill(1);
     await a.close();
@@ -264,28 +265,108 @@ describe("on one server", () => {
     expect(cluster.leaseCount).toBe(0);
   });
 
-  test("a lease is not re-entrant", async () => {
-    const nested = a.withLease("job", WAIT, () => hold(a, { ...WAIT, deadlineMs: 500 }));
-    await expect(nested).rejects.toMatchObject({ code: "TSO_LEASE_HELD" });
-  });
-
   test.each([
     { ...WAIT, holdAtLeastMs: -1 },
     { ...WAIT, holdAtLeastMs: 5_001, ttlMs: 5_000 },
-    { holdAtLeastMs: 1_000 },
-  ])("the options %j are refused", async (options) => {
+    { ifHeld: "take-over", holdAtLeastMs: 1_000 },
+  ] as const)("the options %j are refused", async (options) => {
     await expect(hold(a, options)).rejects.toThrow(
       `TSO_INVALID_ARGUMENT: holdAtLeastMs ${options.holdAtLeastMs}`,
     );
   });
 
-  test("a call without options does not take the lease over", async () => {
-    await hold(a);
-    const call = Reflect.apply(b.withLease, b, ["job", () => undefined]);
-    await expect(call).rejects.toMatchObject({ code: "TSO_INVALID_ARGUMENT" });
-    expect([...(cluster.view?.leases() ?? [])].map((lease) => lease.supersededBy)).toEqual([
-      undefined,
-    ]);
+  test.each([
+    ["no function", []],
+    ["options but no function", [{}]],
+    ["options after the function", [() => undefined, { ifHeld: "fail" }]],
+    ["a string as its options", ["fail", () => undefined]],
+    ["null as its options", [null, () => undefined]],
+  ])("a call with %s is refused", async (_, rest) => {
+    await expect(Reflect.apply(a.withLease, a, ["job", ...rest])).rejects.toThrow(
+      /TSO_INVALID_ARGUMENT: .*withLease\(holder, options, fn\)/,
+    );
+  });
+
+  test.each(["before", "during"])(
+    "all default calls fail within the client's deadline if an outage begins %s their wait",
+    async (when) => {
+      hold(a).catch(() => undefined);
+      await cluster.pass(100);
+      if (when === "before") cluster.kill(1);
+      const ends = Promise.allSettled([hold(b), hold(b), hold(b)]);
+      if (when === "during") await cluster.pass(60_000).then(() => cluster.kill(1));
+      const began = cluster.now;
+      const [first, ...queued] = await Promise.race([ends, cluster.pass(10_250).then(() => [])]);
+      expect(first?.status).toBe("rejected");
+      expect(queued).toMatchObject(Array(2).fill({ reason: { code: "TSO_DEADLINE" } }));
+      expect(cluster.now - began).toBeGreaterThan(8_900);
+    },
+  );
+
+  test.each([
+    [3_000, {}],
+    [50_000, { deadlineMs: 90_000 }],
+  ])("a default call outlasts an outage of %i ms with the options %j", async (ms, options) => {
+    const first = await hold(a, { ttlMs: 120_000 });
+    const waiting = hold(b, options);
+    await cluster.pass(15_000);
+    cluster.kill(1);
+    await cluster.pass(ms);
+    await cluster.heal();
+    await first.release();
+    expect(isHeld((await waiting).lease)).toBe(true);
+  });
+
+  test("acquireLease grants a lease to one caller at a time", async () => {
+    const results = await Promise.allSettled([a, a, b].map((each) => each.acquireLease("job")));
+    const granted = results.flatMap((each) => (each.status === "fulfilled" ? [each.value.id] : []));
+    expect(results.filter(({ status }) => status === "rejected")).toMatchObject(
+      Array(2).fill({ reason: { code: "TSO_LEASE_HELD" } }),
+    );
+    const [id = 0n] = granted;
+    await a.releaseLease(id);
+    expect((await b.acquireLease("job")).id).toBeGreaterThan(id);
+  });
+
+  test("exclusive callers and callers with the holder epoch 0 keep each other out", async () => {
+    const shared = await a.acquireLease("job", { holderEpoch: 0n });
+    await expect(b.acquireLease("job")).rejects.toMatchObject({ code: "TSO_LEASE_HELD" });
+    await a.releaseLease(shared.id);
+    await b.acquireLease("job");
+    await expect(a.acquireLease("job", { holderEpoch: 0n })).rejects.toMatchObject({
+      code: "TSO_FENCED",
+    });
+  });
+
+  test("acquireLease returns the lease whose grant was lost", async () => {
+    loseGrant();
+    const { id } = await a.acquireLease("job");
+    expect(countLostResponses()).toBe(1);
+    expect([...(cluster.view?.leases() ?? [])].map((lease) => BigInt(lease.id))).toEqual([id]);
+  });
+
+  test("closing the client releases a lease whose grant is in flight", async () => {
+    loseGrant();
+    const ends = Promise.allSettled([a.acquireLease("job")]);
+    await cluster.until("a grant", () => cluster.leaseCount === 1);
+    await a.close();
+    expect(await ends).toMatchObject([{ reason: { code: "TSO_OUTCOME_UNKNOWN" } }]);
+    expect(cluster.leaseCount).toBe(0);
+  });
+
+  test("after an unknown outcome, the lease keeps out other clients, but not its own", async () => {
+    const acquire = (client: OracleClient) => client.acquireLease("job", { ttlMs: 300_000 });
+    loseGrant();
+    const ends = Promise.allSettled([acquire(a)]);
+    await cluster.until("a grant", () => cluster.leaseCount === 1);
+    cluster.kill(1);
+    expect(await ends).toMatchObject([{ reason: { code: "TSO_OUTCOME_UNKNOWN" } }]);
+    await cluster.pass(5_000); // The cleanup fails too.
+    await cluster.heal();
+    await expect(acquire(b)).rejects.toMatchObject({ code: "TSO_LEASE_HELD" });
+    await acquire(a);
+    expect(cluster.leaseCount).toBe(1);
+    await expect(acquire(a)).rejects.toMatchObject({ code: "TSO_LEASE_HELD" });
   });
 
   test("invalid options fail immediately, even for a waiter", async () => {

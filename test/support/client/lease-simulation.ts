@@ -21,7 +21,7 @@ import {
 } from "./tapped-client.ts";
 
 const HOUR_MS = 3_600_000;
-/** Only callers with "wait" or "fail" use the first name. The second is also taken over. */
+/** Only exclusive callers use the first name. The second is also taken over. */
 const NAMES = ["exclusive", "mixed"] as const;
 type Name = (typeof NAMES)[number];
 const WORKERS = [0, 1, 2] as const;
@@ -73,7 +73,7 @@ export async function simulateTurns(
     const loops = workers.map(async ({ client }, worker) => {
       while (turns.length < 30) {
         const from = turns.length;
-        await client.withLease("job", { ifHeld: "wait" }, async () => {
+        await client.withLease("job", async () => {
           const passed = turns.slice(from);
           for (const other of passed) {
             most = Math.max(most, passed.filter((each) => each === other).length);
@@ -212,7 +212,12 @@ class Competition {
     const cluster = this.#cluster;
     const prng = this.#prng;
     const process = this.#processes[worker];
-    const ifHeld = prng.pick(["wait", "wait", name === "mixed" ? "take-over" : "fail"] as const);
+    const ifHeld = prng.pick([
+      undefined,
+      undefined,
+      "wait",
+      name === "mixed" ? "take-over" : "fail",
+    ] as const);
     const isExclusive = ifHeld !== "take-over";
     const ttlMs = this.#ttlMs * prng.pick([1, 1, 1, 1.5]);
     const abort = new AbortController();
@@ -250,8 +255,14 @@ class Competition {
       const code = error instanceof OracleError ? error.code : undefined;
       const isClosed = this.#processes[worker] !== process;
       const isEndless = ifHeld === "wait" && deadlineMs === undefined && !isClosed;
-      if (code === undefined || (isEndless && code !== "TSO_LEASE_LOST")) {
-        this.#violations.push(`a call with "${ifHeld}" failed: ${error}`);
+      // A default call ends with an outage, but never because another caller has the lease.
+      const isPatient = ifHeld === undefined && deadlineMs === undefined;
+      if (
+        code === undefined ||
+        (isEndless && code !== "TSO_LEASE_LOST") ||
+        (isPatient && code === "TSO_LEASE_HELD")
+      ) {
+        this.#violations.push(`a call with ifHeld ${ifHeld} failed: ${error}`);
       }
       return code ?? "";
     }

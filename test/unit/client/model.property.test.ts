@@ -357,7 +357,7 @@ function ask(
         options,
       );
     case "acquire":
-      return client.acquireLease(id, options);
+      return client.acquireLease(id, { ...options, holderEpoch: 0n });
     case "renew":
       return client.renewLease(leaseOf(id), options);
     case "release":

@@ -86,7 +86,8 @@ test.each([
   ["a request in a session", "claimSeq", ONE_REQUEST_DENIED, inSession],
   ["a call with a claim", "claimSeq", DENIED, withClaim],
   ["a request with a claim", "claimSeq", ONE_REQUEST_DENIED, withClaim],
-  ["a lease", "acquireLease", DENIED, (client) => client.acquireLease("job")],
+  ["a lease", "acquireLease", DENIED, (client) => client.acquireLease("job", { holderEpoch: 0n })],
+  ["an exclusive lease", "acquireExclusiveLease", DENIED, (client) => client.acquireLease("job")],
   ["a waiter", "acquireExclusiveLease", DENIED, waiting],
 ] satisfies [string, string, object, Use][])(
   "the denial of %s is final, and is unknown after a lost answer",

@@ -215,7 +215,7 @@ test("calls wait for the end of an election", async () => {
     client.getTs(),
     client.getSeq("x"),
     client.getSafeFrontier(),
-    client.acquireLease("h"),
+    client.acquireLease("h", { holderEpoch: 0n }),
   ].map((each) => watched<unknown>(each, world));
   world.at(7_000, () => world.lead("b:1"));
   await world.run(8_000);
@@ -439,7 +439,7 @@ test("closing ends every call immediately, and says which outcomes are unknown",
   const calls = [
     client.getTs(),
     client.getSeq("x"),
-    client.acquireLease("h"),
+    client.acquireLease("h", { holderEpoch: 0n }),
     client.getSafeFrontier(),
   ].map((each) => watched<unknown>(each, world));
   await world.run(world.now + 5);
@@ -613,7 +613,7 @@ test.each(["retry", "give up", "close"] as const)(
         client.getTs({ signal }),
         client.getTs(),
         client.getSafeFrontier({ signal }),
-        client.acquireLease("h", { signal }),
+        client.acquireLease("h", { signal, holderEpoch: 0n }),
         client.getSeq("x", 1, { signal }),
       ];
       const asked = calls.map((each) => watched<unknown>(each, world));
@@ -744,7 +744,7 @@ test("the error names the refused value if the node does not", async () => {
   const calls = [
     client.getSeq("é", 70_000),
     client.getSeqBatch(keys),
-    client.acquireLease("h", { ttlMs: 1 }),
+    client.acquireLease("h", { ttlMs: 1, holderEpoch: 0n }),
   ].map((each) => watched<unknown>(each, world));
   await world.run(100);
   expect(calls.map(({ error }) => (error as OracleError).detail)).toEqual([
@@ -767,9 +767,11 @@ test("if every node fails, the error reports that and names one of them", async 
   const { world, client } = createWorld({
     script: [withConduct({ type: "status", code: status.INTERNAL, done: false })],
   });
-  const calls = [client.getTs(), client.getSafeFrontier(), client.acquireLease("h")].map((each) =>
-    watched<unknown>(each, world),
-  );
+  const calls = [
+    client.getTs(),
+    client.getSafeFrontier(),
+    client.acquireLease("h", { holderEpoch: 0n }),
+  ].map((each) => watched<unknown>(each, world));
   await world.run(100);
   const [ts, frontier, lease] = calls.map(({ error }) => error);
   expect(String(ts)).toMatch(/^OracleError: TSO_SERVER_ERROR: [abc]:1: scripted \(INTERNAL\)$/);

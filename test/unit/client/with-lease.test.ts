@@ -2,6 +2,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { LeaseShutdown } from "../../../src/client/lease-shutdown.ts";
 import { resolveClientOptions } from "../../../src/client/options.ts";
+import type { LeaseGrant } from "../../../src/client/results.ts";
 import { RetriedCalls } from "../../../src/client/routing/calls.ts";
 import { createRetryContext } from "../../../src/client/routing/retry.ts";
 import {
@@ -11,6 +12,7 @@ import {
   type WithLeaseOptions,
 } from "../../../src/client/with-lease.ts";
 import { Aborts } from "../../../src/lib/base/aborts.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
 import { OracleError } from "../../../src/lib/base/errors.ts";
 import { silentLogger } from "../../../src/lib/base/logger.ts";
 import { createPrng } from "../../../src/lib/base/prng.ts";
@@ -20,6 +22,9 @@ import { property } from "../../support/property.ts";
 
 const TTL_MS = 10_000;
 const MARGIN_MS = TTL_MS / 5;
+/** The scripted servers have no exclusive leases, which `sim/client/exclusive-leases` covers. */
+const TAKE_OVER = { ifHeld: "take-over" } as const;
+const GRANTED = { id: 7n, upperBoundMs: 1_000, expiresAtMs: 1_000, epoch: epoch(1n) };
 
 type Answer = "granted" | "lost" | "unreachable" | "silent";
 
@@ -33,10 +38,7 @@ function leased(script: readonly { readonly answer: Answer; readonly takesMs: nu
   let calls = 0;
   let bound = 1_000;
   let expiresAt = -1;
-  const answer = async (
-    name: string,
-    signal: AbortSignal | undefined,
-  ): Promise<{ id: bigint; upperBoundMs: number }> => {
+  const answer = async (name: string, signal: AbortSignal | undefined): Promise<LeaseGrant> => {
     const { answer: how, takesMs } = script[calls++] ?? { answer: "granted", takesMs: 2 };
     events.push(`${name} at ${world.now}`);
     await unlessAborted(signal, until(world, world.now + takesMs / 2));
@@ -52,7 +54,7 @@ function leased(script: readonly { readonly answer: Answer; readonly takesMs: nu
     if (how === "lost") expiresAt = -1;
     if (how === "lost" || isOver) throw new OracleError("TSO_LEASE_LOST", "superseded");
     if (how === "unreachable") throw new OracleError("TSO_DEADLINE", "no connection");
-    return { id: 7n, upperBoundMs: bound };
+    return { ...GRANTED, upperBoundMs: bound };
   };
   const holderEpochs: bigint[] = [];
   let ticks = 0n;
@@ -75,7 +77,7 @@ function leased(script: readonly { readonly answer: Answer; readonly takesMs: nu
     },
   };
   const hold = <T>(fn: (lease: HeldLease) => Promise<T> | T, options: WithLeaseOptions = {}) =>
-    holdLease(createContext(world, client), "h", { ttlMs: TTL_MS, ...options }, fn);
+    holdLease(createContext(world, client), "h", { ...TAKE_OVER, ttlMs: TTL_MS, ...options }, fn);
   return { world, events, holderEpochs, hold, isHeldByServer: () => world.now < expiresAt };
 }
 
@@ -218,10 +220,7 @@ test("the time of a renewal counts from its request, not from its answer", async
  */
 function asleep(
   sleepsAt: number,
-  renewLease: (
-    world: ScriptedWorld,
-    signal: AbortSignal | undefined,
-  ) => Promise<{ id: bigint; upperBoundMs: number }>,
+  renewLease: (world: ScriptedWorld, signal: AbortSignal | undefined) => Promise<LeaseGrant>,
 ) {
   const world = new ScriptedWorld({ nodes: [], script: [], random: () => 0.5 });
   const timers = {
@@ -236,11 +235,15 @@ function asleep(
     releaseLease: async () => undefined,
   };
   const hold = <T>(fn: (lease: HeldLease) => Promise<T> | T, options: WithLeaseOptions = {}) =>
-    holdLease({ ...createContext(world, client), timers }, "h", { ttlMs: TTL_MS, ...options }, fn);
+    holdLease(
+      { ...createContext(world, client), timers },
+      "h",
+      { ...TAKE_OVER, ttlMs: TTL_MS, ...options },
+      fn,
+    );
   return { world, hold };
 }
 
-const GRANTED = { id: 7n, upperBoundMs: 1 };
 const never = (_: ScriptedWorld, signal: AbortSignal | undefined): Promise<typeof GRANTED> =>
   unlessAborted(signal, new Promise<typeof GRANTED>(() => undefined));
 
@@ -440,19 +443,18 @@ property(
 
 test("the caller may reuse the holder's buffer as soon as the call returns", async () => {
   const world = new ScriptedWorld({ nodes: [], script: [], random: () => 0.5 });
-  const granted = { id: 7n, upperBoundMs: 1_000 };
   const holders: string[] = [];
   const context = createContext(world, {
     getTs: async () => timestamp(100n),
     acquireLease: async (holder) => {
       holders.push(Buffer.from(holder).toString());
-      return granted;
+      return GRANTED;
     },
-    renewLease: async () => granted,
+    renewLease: async () => GRANTED,
     releaseLease: async () => undefined,
   });
   const holder = Buffer.from("one");
-  const held = holdLease(context, holder, {}, () => undefined);
+  const held = holdLease(context, holder, TAKE_OVER, () => undefined);
   holder.write("two");
   await held;
   expect(holders).toEqual(["one"]);

@@ -27,7 +27,11 @@ const TABLE: Readonly<Record<string, Row>> = {
     body: { claim: "order-1", first: 1 },
   },
   "GET /v1/sequences/{key}": { rules: ["read"], allowed: ["shop", "auditor", "operator"] },
-  "POST /v1/leases": { rules: ["leases"], allowed: ["worker"], body: { ...LEASE, holderEpoch: 1 } },
+  "POST /v1/leases": {
+    rules: ["timestamps", "leases", "leases"],
+    allowed: ["worker"],
+    body: { ...LEASE, holderEpoch: 1 },
+  },
   "POST /v1/leases/exclusive": {
     rules: ["timestamps", "leases"],
     allowed: ["worker"],

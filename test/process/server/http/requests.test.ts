@@ -1,5 +1,6 @@
 /** What the HTTP API of a single server accepts, answers and refuses. */
 import { expect, test } from "vitest";
+import { Status } from "../../../../src/lib/grpc/core/status.ts";
 import { memoryDriver } from "../../../../src/oracle/drivers/memory.ts";
 import { OracleServer } from "../../../../src/server/server.ts";
 import { claimed, problem, type Sending, startApi } from "../../../support/http-api.ts";
@@ -155,7 +156,12 @@ test("an ambiguous or malformed request is refused, and allocates nothing", asyn
     ["POST /v1/timestamps/", {}, 404, "openapi.json"],
     ["GET /v1/sequences/invoices", {}, 404, "invoices"],
     ["POST /v1/timestamps", { body: { count: 0 } }, 400, "262144"],
-    ["POST /v1/leases", { body: { holder: "a", ttlMs: 10_000 } }, 400, "holderEpoch"],
+    [
+      "POST /v1/leases",
+      { body: { holder: "a", ttlMs: 10_000, holderEpoch: null } },
+      400,
+      "holderEpoch",
+    ],
     ["DELETE /v1/leases/undefined", {}, 400, "undefined"],
   ];
   for (const [line, sending, status, detail] of cases) {
@@ -178,6 +184,35 @@ test("a lease is acquired, superseded, renewed and released", async () => {
   expect(await send(`POST /v1/leases/${id}/renew`)).toMatchObject({ status: 200, body: { id } });
   expect((await send(`DELETE /v1/leases/${id}`)).status).toBe(204);
   expect(await send(`POST /v1/leases/${id}/renew`)).toMatchObject(problem(410, "TSO_LEASE_LOST"));
+});
+
+test("a request without a holder epoch gets only a free lease", async () => {
+  const { send } = await startApi();
+  const acquire = () => send("POST /v1/leases", { body: { holder: "mailer", ttlMs: 60_000 } });
+  const { id } = (await acquire()).body;
+  expect(await acquire()).toMatchObject(problem(409, "TSO_LEASE_HELD", "mailer"));
+  await send(`DELETE /v1/leases/${id}`);
+  expect((await acquire()).status).toBe(200);
+});
+
+test("after an unknown outcome, the problem says how to get the lease that was granted", async () => {
+  const { send, server } = await startApi();
+  const method = server.methods.find(({ path }) => path.endsWith("/AcquireExclusiveLease"));
+  if (method === undefined || !("handle" in method)) throw new Error("no such method");
+  const { handle } = method;
+  method.handle = (request, call) => {
+    method.handle = handle;
+    handle(request, { ...call, reply: () => call.fail(Status.UNAVAILABLE, "the answer is lost") });
+  };
+  const body = { holder: "mailer", ttlMs: 60_000 };
+  const lost = await send("POST /v1/leases", { body });
+  expect(lost).toMatchObject(
+    problem(503, "TSO_OUTCOME_UNKNOWN", "/v1/leases/exclusive", "unknown"),
+  );
+  const [granted] = server.serving.view.leases();
+  const [, holderEpoch] = /holderEpoch (\d+)/.exec(`${lost.body.detail}`) ?? [];
+  const again = await send("POST /v1/leases/exclusive", { body: { ...body, holderEpoch } });
+  expect(again).toMatchObject({ status: 200, body: { id: `${granted?.id}` } });
 });
 
 test("an exclusive lease has one holder, and a request that has waited tries again", async () => {

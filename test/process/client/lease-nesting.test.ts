@@ -39,13 +39,17 @@ test("promises are tracked only while a function runs, and not for a consumer", 
     const isTracked = () => Object.getOwnPropertySymbols(Promise.resolve()).length > 0;
     const shop = defineMachine({
       state: { orders: table() },
+      feed: { retentionBytes: 1_000_000 },
       commands: { add: ({ orders }) => void orders.set("a", 1) },
     });
-    const node = await startNode({ directory: "data", machines: { shop }, init: true, feed: { retainBytes: 1_000_000 } });
+    const node = await startNode({ directory: "data", machines: { shop }, init: true });
     await node.oracle.withLease("job", () => undefined);
     console.log(isTracked());
+    const consumed = new Promise((resolve) => {
+      node.consume("shop", "mail", () => resolve(isTracked()), { from: "now" });
+    });
     await node.machines.shop.add();
-    console.log(await new Promise((resolve) => node.consume("shop", "mail", { from: "start" }, () => resolve(isTracked()))));
+    console.log(await consumed);
     await node.close();
   `);
   expect(output).toBe("false\nfalse");

@@ -24,7 +24,7 @@ const TTL_MS = 10_000;
 const MARGIN_MS = TTL_MS / 5;
 /** The scripted servers have no exclusive leases, which `sim/client/exclusive-leases` covers. */
 const TAKE_OVER = { ifHeld: "take-over" } as const;
-const GRANTED = { id: 7n, upperBoundMs: 1_000, expiresAtMs: 1_000, epoch: epoch(1n) };
+const GRANTED = { id: 7n, upperBoundMs: 1, expiresAtMs: 1, epoch: epoch(1n) };
 
 type Answer = "granted" | "lost" | "unreachable" | "silent";
 

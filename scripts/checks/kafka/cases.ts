@@ -18,6 +18,7 @@ import { InvoiceService, PROGRAMS, waitUntil } from "../../../test/support/invoi
 import { type LogServers, runFaultSchedule } from "../../../test/support/log-faults.ts";
 import { runPlannedStops } from "../../../test/support/planned-stops.ts";
 import { EmbeddedPods } from "../../../test/support/processes/embedded-pods.ts";
+import { issue, pair } from "../../../test/support/wire/certificates.ts";
 import { KafkaBrokers, readPem, SESSION_MS, USER } from "./brokers.ts";
 import { startS3Server } from "./s3-server.ts";
 import { SAFE_CONFIGS, Topics } from "./topics.ts";
@@ -194,9 +195,15 @@ test("the guide's service has at most 25 lines, and continues after a kill", LIM
     .replace('topic: "billing"', 'topic: "guide"')
     .replace("/mnt/shared/billing", mkdtempSync(join(scratch, "guide")));
   writeFileSync("service.mts", program);
+  const ca = issue("ca", { isCa: true });
+  const own = pair(issue("node", { by: ca }));
+  writeFileSync("tls.crt", own.cert);
+  writeFileSync("tls.key", own.key);
+  writeFileSync("client-ca.crt", ca.cert);
+  const tls = { ca: ca.cert, ...pair(issue("billing", { by: ca })) };
   for (const [number, flags] of [["--init"], []].entries()) {
     const service = spawn(process.execPath, ["service.mts", "0", ...flags], { stdio: "inherit" });
-    const oracle = OracleClient.connect(address);
+    const oracle = OracleClient.connect(address, { tls });
     opened.push(oracle, { close: () => service.kill("SIGKILL") });
     await waitUntil("the service", () => oracle.getTs().then(Boolean, () => false));
     assert.equal((await oracle.getSeq("invoices", 1)).start, BigInt(number));

@@ -2,7 +2,7 @@
 import { defineApplication } from "tsoracle/app";
 import { ledger } from "./service.ts";
 
-const { REPORTS_URL, TRUSTED_NETWORK } = process.env;
+const { REPORTS_URL } = process.env;
 
 process.once("disconnect", () => process.exit()); // The demonstration that forked it has ended.
 
@@ -10,7 +10,6 @@ process.once("disconnect", () => process.exit()); // The demonstration that fork
 export default defineApplication({
   machines: { ledger },
   expose: { ledger: ["issue", "pay", "purge", "invoicesOf"] },
-  allowUnauthenticatedCalls: TRUSTED_NETWORK === "true",
   async start(node) {
     // One node at a time runs it. A change can arrive twice, so give a mail service the write's key.
     node.consume(

@@ -22,6 +22,7 @@ import { NEW_KEY_MUTANTS } from "./new-keys.ts";
 import { NODE_MUTANTS } from "./node.ts";
 import { NUMBERING_MUTANTS } from "./numbering.ts";
 import { ORACLE_MUTANTS } from "./oracle.ts";
+import { PORT_MUTANTS } from "./ports.ts";
 import { PROTOCOL_MUTANTS } from "./protocol.ts";
 import { REPAIR_MUTANTS } from "./repairs.ts";
 import { REPLICA_MUTANTS } from "./replicas.ts";
@@ -70,6 +71,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   turns: TURN_MUTANTS,
   disk: DISK_MUTANTS,
   stores: STORE_MUTANTS,
+  ports: PORT_MUTANTS,
   requests: REQUEST_MUTANTS,
   status: STATUS_MUTANTS,
   command: COMMAND_MUTANTS,

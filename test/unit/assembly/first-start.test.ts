@@ -83,10 +83,17 @@ describe("a start", () => {
   });
 
   test("with an unprotected peer port is refused, and creates nothing", async () => {
-    const peerPort = { readTls: async () => undefined };
+    const peerPort = { source: "command", hasTls: false, readTls: async () => undefined } as const;
     await expect(assemble(1, { peerPort, log: { init: true } })).rejects.toThrow(
-      /^TSO_INVALID_OPTION: other machines can reach the peer port node-1:7000/,
+      /^TSO_INVALID_OPTION: the peer port node-1:7000 is not on a loopback address/,
     );
+    await expectNoDirectory();
+  });
+
+  test("with an unreadable peer certificate is refused, and creates nothing", async () => {
+    const readTls = () => Promise.reject(new Error("unreadable"));
+    const peerPort = { source: "command", hasTls: true, readTls } as const;
+    await expect(assemble(1, { peerPort, log: { init: true } })).rejects.toThrow("unreadable");
     await expectNoDirectory();
   });
 

@@ -3,7 +3,9 @@
  * ends therefore names other claims, and a retried order gets a second number. Claims are never
  * trimmed, because that would have the same effect on every claim that has always had a line break.
  */
+
 import { usageError } from "../../lib/base/exit-codes.ts";
+import { printNote } from "../io/standard-streams.ts";
 
 /** The answer is `unknown` if the server does not list claims for this caller. */
 export type Presence = "present" | "absent" | "unknown";
@@ -23,8 +25,8 @@ export async function checkLineBreak(
   const isTwin = plain !== "" && (await find(plain)) === "present";
   if (isTwin && presence === "absent") throw createTwinError(claim, plain, remedy);
   const other = `${isTwin ? "the existing " : ""}${JSON.stringify(plain)}`;
-  process.stderr.write(
-    `warning: the claim ${JSON.stringify(claim)} has a line break, so it is not ${other}. If that is a mistake, ${remedy}\n`,
+  printNote(
+    `warning: the claim ${JSON.stringify(claim)} has a line break, so it is not ${other}. If that is a mistake, ${remedy}`,
   );
 }
 

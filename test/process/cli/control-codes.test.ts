@@ -89,11 +89,11 @@ test("every command escapes keys, claims, holders, rows, refusals, addresses and
     "tables export shop orders TEXT.jsonl",
     `tables revert TEXT ${cursor}`,
     "backup TEXT.backup",
-    "snapshot inspect TEXT.backup",
+    "token create --out TEXT.token",
+    "snapshot inspect TEXT.token",
     "archive verify TEXT",
     "admin add-learner TEXT:1",
     "status --endpoints TEXT:1",
-    "token --out TEXT.token",
     "TEXT",
     "ts --TEXT",
   ]);

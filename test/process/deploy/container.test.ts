@@ -307,6 +307,7 @@ describe("the entrypoint", () => {
   test.each([
     ["REPLICAS without DRIVER", { REPLICAS: "3" }, "DRIVER is missing"],
     ["a database without DRIVER", { TSORACLE_POSTGRES_URL: "postgres://db" }, "DRIVER is missing"],
+    ["a DRIVER with control codes", { DRIVER: "file\r\u009b" }, 'DRIVER is "file\\u000d\\u009b"'],
     ["an unknown DRIVER", { DRIVER: "etcd" }, 'DRIVER is "etcd"'],
     ["a cluster without names", { DRIVER: "paxos", REPLICAS: "3" }, "STATEFULSET_NAME is missing"],
     ["a host without a number", { ...POD, DRIVER: "paxos", POD_NAME: "web" }, 'name is "web"'],

@@ -127,7 +127,7 @@ describe("wrong usage is refused before anything is touched, with 2 and the reas
     [
       "clients sent to no address",
       { "tso-peers": "1=127.0.0.1:5001,2=[::]:5002,3=127.0.0.1:5003" },
-      ["--tso-peers", "node 2", "--listen [::]:5002"],
+      ["--tso-peers", "node 2", "--listen '[::]:5002'"],
     ],
     [
       "a --peer-listen that others reach",

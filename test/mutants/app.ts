@@ -191,8 +191,8 @@ export const APP_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/machine/fork.ts",
-        find: "this.#keys.add(key);",
-        replace: 'if (result.type === "returned") this.#keys.add(key);',
+        find: "of sequences) this.#keys.add(key);",
+        replace: 'of sequences) if (result.type === "returned") this.#keys.add(key);',
       },
     ],
     tests: EFFECTS,

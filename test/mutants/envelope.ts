@@ -189,8 +189,8 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: CHANNEL,
-        find: "this.#log.propose(entry, { epoch })",
-        replace: "this.#log.propose(entry)",
+        find: "await this.#log.propose(entry, { epoch })",
+        replace: "await this.#log.propose(entry)",
       },
     ],
     tests: ["test/unit/envelope/channel/channel.test.ts"],

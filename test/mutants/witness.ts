@@ -234,8 +234,8 @@ export const WITNESS_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/envelope/envelope.ts",
-        find: "return sharesLastChannel(parts) ?",
-        replace: "return false ?",
+        find: "if (sharesLastChannel(parts)) return",
+        replace: "if (false) return",
       },
     ],
     tests: ENTRY,

@@ -70,6 +70,7 @@ test("GetTs answers with a block of one millisecond and both halves of the epoch
 test("GetSeq answers with the key, the block and the epoch, from 0, and takes the longest key and the largest count", async () => {
   await begin();
   const key = `${"é".repeat(63)}\u0000k`;
+  await call("InitSeq", { key, first: 0n });
   expect(await call("GetSeq", { key, count: 65_536 })).toEqual({
     key,
     start: 0n,
@@ -87,6 +88,7 @@ test("GetSeq answers with the key, the block and the epoch, from 0, and takes th
 test("keys that differ in a byte are different sequences, also where they look alike", async () => {
   await begin();
   const keys = ["é", "e\u0301", "k", "k\u0000", "K", "\ufeffk", " k", "\ufffd"];
+  for (const key of keys) await call("InitSeq", { key, first: 0n });
   for (const key of keys) expect(await nextOf(served.client, key)).toBe(0n);
   for (const key of keys) expect(await nextOf(served.client, key)).toBe(1n);
 });
@@ -275,7 +277,10 @@ describe("the node's own service", () => {
     await begin();
     // In UTF-16 the last two would change places.
     const keys = ["a", "a\u0000", "aa", "b", "é", "\uffff", "\u{10000}"];
-    for (const key of keys.toReversed()) await nextOf(served.client, key);
+    for (const key of keys.toReversed()) {
+      await call("InitSeq", { key, first: 0n });
+      await nextOf(served.client, key);
+    }
     const seen: Value[] = [];
     let page_token = "";
     for (let page = 0; page === 0 || page_token !== ""; page++) {

@@ -80,9 +80,8 @@ test("a key whose creation is in flight is not refused", async () => {
   await oracle.peekSeq("other");
   const initialised = oracle.initSeq("a\r", 5n);
   await cluster.pass(10);
-  expect(cluster.node(leader).status().last).toBeGreaterThan(
-    cluster.node(leader).status().appliedThrough,
-  );
+  const { last = 0, appliedThrough = 0 } = cluster.node(leader).status();
+  expect(last).toBeGreaterThan(appliedThrough);
   const [outcome, number] = await Promise.all([propose(leader, "a\r"), machines.box.take("a\r")]);
   expect([outcome.type, number]).toEqual(["applied", 6n]);
   await initialised;

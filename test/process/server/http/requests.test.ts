@@ -111,11 +111,23 @@ test("a path selects exactly the key that it spells", async () => {
     ["a%2Fnext", "a/next"],
     ["next", "next"],
     ["...", "..."],
-    ["%EF%BB%BFa", "\ufeffa"],
   ]) {
     const { body } = await send(`POST /v1/sequences/${path}/next`, claimed("a"));
     expect(body).toMatchObject({ key, start: "0", known: false });
     expect((await send(`GET /v1/sequences/${path}`)).body).toMatchObject({ key, next: "1" });
+  }
+});
+
+test("a new key with a byte order mark is refused, and not read as the key without it", async () => {
+  const { send } = await startApi();
+  for (const body of [{}, { first: 1 }]) {
+    expect(await send("POST /v1/sequences/%EF%BB%BFa/next", claimed("a", body))).toMatchObject({
+      status: 400,
+      body: { code: INVALID, detail: expect.stringContaining('the new key "\\ufeffa"') },
+    });
+  }
+  for (const path of ["%EF%BB%BFa", "a"]) {
+    expect((await send(`GET /v1/sequences/${path}`)).status).toBe(404);
   }
 });
 

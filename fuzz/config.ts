@@ -5,14 +5,7 @@
 import { Command, InvalidArgumentError } from "commander";
 import { applyConfigFile } from "../src/cli/options/config.ts";
 import { readNodeList } from "../src/cli/options/node-addresses.ts";
-import {
-  parseAddress,
-  parseDate,
-  parseDuration,
-  parseU64,
-  parseWait,
-  parseWhole,
-} from "../src/cli/options/values.ts";
+import { parseAddress, parseDate, parseDuration, parseU64, parseWhole, parseDurationBetween } from "../src/cli/options/values.ts";
 import { addServe } from "../src/cli/serve/serve.ts";
 import { decodeText } from "../src/lib/base/encoding/text-file.ts";
 import { EXIT, ExitError } from "../src/lib/base/exit-codes.ts";
@@ -94,7 +87,7 @@ await main({
     for (const parse of [
       parseAddress,
       parseDuration,
-      parseWait,
+      parseDurationBetween("0s", "1d"),
       parseDate,
       parseU64,
       parseWhole(0, 10),

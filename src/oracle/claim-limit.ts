@@ -1,5 +1,7 @@
 /** The advice that errors, logs and status reports give about the limit on stored claims. */
+
 import type { Deployment } from "./limit-options.ts";
+import { SERVER_RANGES } from "./server-ranges.ts";
 
 /** The names of the options for claims in messages. */
 export const CLAIM_OPTIONS = {
@@ -16,7 +18,7 @@ export const CLAIM_OPTIONS = {
 } as const;
 
 /** The highest value of `claims.max`. */
-export const CLAIMS_MAX = 10_000_000;
+export const CLAIMS_MAX = SERVER_RANGES["claims.max"].through;
 
 /**
  * Retention alone would free nothing at first. Dating on arrival lets a late retry take a second

@@ -1,8 +1,8 @@
 /** Bounds for the times that an operator enters. */
-import { DAY_MS } from "../lib/platform/format.ts";
+import { SERVER_RANGES } from "../oracle/server-ranges.ts";
 
 /** A time before the year 2000 was probably given in the wrong unit. */
 export const EARLIEST_MS: number = Date.UTC(2000);
 
-/** Ten years. A clock that is further ahead of the stored state is probably wrong. */
-export const CLOCK_JUMP_MS: number = 3_650 * DAY_MS;
+/** A clock that is further ahead of the stored state is probably wrong. */
+export const CLOCK_JUMP_MS: number = SERVER_RANGES.maxClockJumpMs.default;

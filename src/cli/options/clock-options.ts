@@ -1,8 +1,9 @@
 /** The options for a clock that is far ahead of the stored state, for `serve` and `cluster`. */
+
 import { Option } from "commander";
-import { CLOCK_JUMP_MS } from "../../recovery/times.ts";
-import { option } from "./config.ts";
-import { formatDuration, parseDurationBetween } from "./values.ts";
+import { SERVER_RANGES } from "../../oracle/server-ranges.ts";
+import { durationOption } from "./ranged-options.ts";
+import { formatDuration } from "./values.ts";
 
 export interface ClockFlags {
   /** The maximum clock jump, in ms. */
@@ -11,12 +12,12 @@ export interface ClockFlags {
 }
 
 export function maxClockJump(): Option {
-  return option(
+  return durationOption(
     "--max-clock-jump <time>",
-    "exit if the clock is more than this far ahead of the last reserved timestamp, from 1s to 36500d; a jump of more than a day is logged as a warning",
-  )
-    .argParser(parseDurationBetween("1s", "36500d"))
-    .default(CLOCK_JUMP_MS, "3650d");
+    SERVER_RANGES.maxClockJumpMs,
+    (from) =>
+      `exit if the clock is more than this far ahead of the last reserved timestamp, at least ${from}; a jump of more than a day is logged as a warning`,
+  );
 }
 
 export function acceptClockJump(): Option {

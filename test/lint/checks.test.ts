@@ -75,7 +75,7 @@ test("a campaign's searches have no time limit, and the heap of `npm run scopes`
 });
 
 test.each([
-  ["a process warning", "(node:1) [TSO_UNKNOWN_OPTION] TsoracleWarning: ignored"],
+  ["a process warning", "(node:1) [TSO_UNDEFINED_CLAIM] TsoracleWarning: ignored"],
   ["the log of a test", "stdout | test/unit/a.test.ts > a\nhello"],
 ])("`verify` rejects %s in the output of `npm test`", (_, output) => {
   expect(findNoise(output)).toHaveLength(1);

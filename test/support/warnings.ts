@@ -1,4 +1,4 @@
-import { expect, onTestFinished, vi } from "vitest";
+import { onTestFinished, vi } from "vitest";
 
 /**
  * Keeps process warnings out of the output until the test ends. The package emits each message once
@@ -9,9 +9,4 @@ export function captureWarnings(): () => unknown[][] {
   const emit = vi.spyOn(process, "emitWarning").mockReturnValue();
   onTestFinished(() => emit.mockRestore());
   return () => emit.mock.calls.map(([message, options]) => [Object(options).code, message]);
-}
-
-/** Matches the captured warning about the unknown option `name`. */
-export function unknownOption(name: string): unknown[] {
-  return ["TSO_UNKNOWN_OPTION", expect.stringContaining(`unknown option "${name}"`)];
 }

@@ -1,8 +1,10 @@
 /** The certificates of a node's ports, which the options give either as files or as contents. */
+
 import { resolve } from "node:path";
 import { kindOf } from "../../lib/base/encoding/bytes.ts";
 import { invalidOption } from "../../lib/base/errors.ts";
 import { checkHostPort } from "../../lib/base/host-port.ts";
+import { refuseUnknownOptions } from "../../lib/base/known-options.ts";
 import {
   type PemFile,
   type ReloadableTls,
@@ -45,7 +47,6 @@ export async function readPeerTls(
   address: string,
 ): Promise<Partial<ReloadableTls<PeerTls>>> {
   if (given === undefined) return {};
-  checkForm("peerTls", given, PEER_PARTS);
   if (!namesFiles(given, PEER_PARTS)) return { tls: given };
   const files = {
     cert: resolveFile("peerTls.certFile", given.certFile),
@@ -60,7 +61,6 @@ export async function readOracleTls(
   given: TlsFiles | TlsOptions | undefined,
 ): Promise<Partial<ReloadableTls<TlsOptions>>> {
   if (given === undefined) return {};
-  checkForm("oracle.tls", given, ORACLE_PARTS);
   if (!namesFiles(given, ORACLE_PARTS)) return { tls: given };
   const { certFile, keyFile, clientCaFile } = given;
   return readServerFiles({
@@ -71,23 +71,25 @@ export async function readOracleTls(
   });
 }
 
-/** A program may pass a larger object that has the paths as well as their contents. */
+/** @throws OracleError TSO_INVALID_OPTION unless each has only contents, or only paths. */
+export function checkTlsForms(
+  peerTls: PeerTlsFiles | PeerTls | undefined,
+  oracleTls: TlsFiles | TlsOptions | undefined,
+): void {
+  if (peerTls !== undefined) checkForm("peerTls", peerTls, PEER_PARTS);
+  if (oracleTls !== undefined) checkForm("oracle.tls", oracleTls, ORACLE_PARTS);
+}
+
 function namesFiles(given: object, parts: readonly string[]): given is { certFile: string } {
-  const fields = Object(given);
-  if (fields.cert === undefined && "certFile" in fields) return true;
-  return parts.some((part) => fields[part] === undefined && fields[`${part}File`] !== undefined);
+  return parts.some((part) => `${part}File` in Object(given));
 }
 
 function checkForm(option: string, given: object, parts: readonly string[]): void {
   const names = parts.map((part) => `${part}File`);
-  if (namesFiles(given, parts)) {
-    // Ignoring a misspelled CA would open the port to clients without a certificate.
-    const other = Object.keys(given).find((name) => !names.includes(name));
-    if (other === undefined) return;
-    throw invalidOption(
-      `${option} names files, so it cannot have ${other}. Its options are then ${names.join(", ")}`,
-    );
-  }
+  const known = (namesFiles(given, parts) ? names : parts).map((name) => [name, true]);
+  const advise = () =>
+    `It has either the contents ${parts.join(", ")}, or the paths ${names.join(", ")}`;
+  refuseUnknownOptions(option, given, Object.fromEntries(known), advise);
   const { cert } = Object(given);
   if (typeof cert === "string" && !cert.includes(PEM_START)) {
     throw invalidOption(

@@ -1,8 +1,11 @@
 /** An application that `tsoracle serve paxos --app` runs, with the options of a server. */
+
 import { kindOf } from "../../lib/base/encoding/bytes.ts";
 import { invalidOption } from "../../lib/base/errors.ts";
+import { refuseUnknownOptions } from "../../lib/base/known-options.ts";
+import { checkCoreNames } from "../../paxos/core/model/options.ts";
 import type { AppNode } from "./node.ts";
-import type { Machines, NodeOptions } from "./options.ts";
+import { type Machines, NODE_OPTIONS, type NodeOptions } from "./options.ts";
 
 /** The options of `startNode` that belong to the deployment, and what sets them instead. */
 const DEPLOYMENT_OPTIONS = {
@@ -96,6 +99,12 @@ export function defineApplication<M extends Machines>(
       `${name} belongs to the deployment: remove it from defineApplication, and use ${setting}`,
     );
   }
+  const known = Object.entries(NODE_OPTIONS).filter(([name]) => !(name in DEPLOYMENT_OPTIONS));
+  refuseUnknownOptions<object>("defineApplication", options, {
+    ...Object.fromEntries(known),
+    start: true,
+  });
+  checkCoreNames(options.core);
   if (options.start !== undefined && typeof options.start !== "function") {
     throw invalidOption(`start is ${kindOf(options.start)}, but must be a function`);
   }

@@ -101,7 +101,7 @@ export class Sequences {
   ): Promise<SequenceBlock[]> {
     checkBatch(requests);
     checkSequenceOptions("getSeqBatch", options);
-    checkBatchFields(requests, options?.claim);
+    checkBatchFields(requests);
     const entries = requests.map(({ key, count }) => ({ key, count }));
     const limits = callLimits(options, this.#defaults);
     if (hasClaim(options)) return this.#run(requests, limits, this.#claimer(entries, options));

@@ -1,5 +1,8 @@
 /** What the environment of a pod holds beside the options. */
+
+import { readdirSync } from "node:fs";
 import { afterAll, expect, test } from "vitest";
+import { expectUsageError } from "../../support/in-process.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 
 const processes = new Processes();
@@ -18,16 +21,42 @@ test("services called tsoracle-client, tsoracle-0 and tsoracle-peer stop neither
   expect((await server.stop()).stderr).toMatch(/^\{/);
 });
 
-test("another variable that is not known is reported once, with the nearest name", async () => {
+test("an unknown variable makes other commands and the help warn once, with the nearest name", async () => {
   const env = { TSORACLE_LISTN: "127.0.0.1:1" };
-  const warning =
+  const stderr =
     "warning: unknown environment variable TSORACLE_LISTN (did you mean TSORACLE_LISTEN?)\n";
-  expect(await processes.run(["decode", "1"], { env })).toMatchObject({ code: 0, stderr: warning });
+  expect(await processes.run(["decode", "1"], { env })).toMatchObject({ code: 0, stderr });
+  expect(await processes.run(["serve", "file", "--help"], { env })).toMatchObject({
+    code: 0,
+    stderr,
+  });
+});
+
+test.each([
+  [[]],
+  [["--listen", "127.0.0.1:0"]],
+  [["serve", "file", "--init", "--state-dir", "data", "--listen", "127.0.0.1:0"]],
+  [["serve", "paxos", "--init", "--data-dir", "data", "--app", "app.mjs"]],
+  [["cluster"]],
+])("an unknown variable stops %j before it creates anything", async (args) => {
+  const cwd = processes.directory();
+  const env = { TSORACLE_ACCESS_FILE: "/secret/access.json", TSORACLE_TLS_CRT: "" };
+  const error = expectUsageError(await processes.run(args, { env, cwd }), [
+    "TSORACLE_ACCESS_FILE (did you mean TSORACLE_ACCESS?)",
+    "TSORACLE_TLS_CRT (did you mean TSORACLE_TLS_CERT?)",
+  ]);
+  expect(error).not.toContain("secret");
+  expect(readdirSync(cwd)).toEqual([]);
+});
+
+test("the variables of other commands do not stop a server", async () => {
+  const env = {
+    TSORACLE_ENDPOINTS: "127.0.0.1:1",
+    TSORACLE_TOKEN: "t",
+    TSORACLE_DATA_DIR: "other",
+  };
   const server = await processes.serve(processes.directory(), [], { env });
-  const { code, stderr } = await server.stop();
-  expect(code).toBe(0);
-  expect(stderr.startsWith(warning)).toBe(true);
-  expect(stderr.lastIndexOf("TSORACLE_LISTN")).toBe(stderr.indexOf("TSORACLE_LISTN"));
+  expect(await server.stop()).toMatchObject({ code: 0, stderr: expect.stringMatching(/^\{/) });
 });
 
 test("an option that has got the value of a service is refused with the likely cause", async () => {

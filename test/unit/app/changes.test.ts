@@ -3,7 +3,6 @@ import { expect, test } from "vitest";
 import { defineMachine, table } from "../../../src/app/index.ts";
 import { Roster } from "../../../src/paxos/node/roster.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
-import { captureWarnings, unknownOption } from "../../support/warnings.ts";
 
 const WAITING_MAX = 16_384;
 const DONE = { done: true, value: undefined };
@@ -132,20 +131,15 @@ test("a configuration from before a node joined does not count as its removal", 
   expect(removals).toEqual([false, true]);
 });
 
-test("a cursor under another name is refused, and a harmless option is not", async () => {
+test("a cursor under another name is refused", async () => {
   await using scene = await start();
   const { node, after } = scene;
-  const warnings = captureWarnings();
   const readWith = (options: object) => node.changes("m", options).next();
   for (const options of [{ since: after }, { from: { cursor: after } }, { cursor: undefined }]) {
     await expect(readWith(options)).rejects.toThrow("{ after: cursor }");
   }
   await node.machines.m.put("a");
-  expect(await readWith({ label: "mailer", limit: null })).toMatchObject(wrote("first"));
-  expect(await readWith({ after, saved: after })).toMatchObject(wrote("a"));
-  for (const name of ["since", "from", "label", "limit", "saved"]) {
-    expect(warnings()).toContainEqual(unknownOption(name));
-  }
+  expect(await readWith({ after })).toMatchObject(wrote("a"));
 });
 
 test("the deletion of a missing key is not a write", async () => {

@@ -47,7 +47,7 @@ async function rollOut<M extends Machines>(
   release: { machines: M; retired?: string[]; use: (node: AppNode<M>) => Promise<unknown> },
 ): Promise<void> {
   for (const id of cluster.ids) {
-    const node = await cluster.deploy(id, release.machines, release);
+    const node = await cluster.deploy(id, release.machines, { retired: release.retired });
     users.set(id, () => release.use(node));
     await Promise.all([...users.values()].map((use) => use()));
   }

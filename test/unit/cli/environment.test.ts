@@ -25,30 +25,38 @@ const port: fc.Arbitrary<Port> = fc.record({
   protocol: fc.constantFrom("TCP", "UDP", "SCTP"),
 });
 
-/** Returns the names of the variables that the kubelet sets for a service. */
-function variablesOf(name: string, ports: readonly Port[]): readonly string[] {
+/** Returns the variables that the kubelet sets for a service. */
+function variablesOf(name: string, ip: string, ports: readonly Port[]): Record<string, string> {
   const upper = (text: string): string => text.toUpperCase().replaceAll("-", "_");
   const prefix = upper(name);
-  return [
-    `${prefix}_SERVICE_HOST`,
-    `${prefix}_SERVICE_PORT`,
-    `${prefix}_PORT`,
-    ...ports.flatMap(({ name, number, protocol }) => {
-      const each = `${prefix}_PORT_${number}_${protocol}`;
-      const named = name === null ? [] : [`${prefix}_SERVICE_PORT_${upper(name)}`];
-      return [...named, each, `${each}_PROTO`, `${each}_PORT`, `${each}_ADDR`];
-    }),
-  ];
+  const variables: Record<string, string> = { [`${prefix}_SERVICE_HOST`]: ip };
+  for (const { name, number, protocol } of ports) {
+    const url = `${protocol.toLowerCase()}://${ip.includes(":") ? `[${ip}]` : ip}:${number}`;
+    const each = `${prefix}_PORT_${number}_${protocol}`;
+    variables[`${prefix}_SERVICE_PORT`] ??= `${number}`;
+    variables[`${prefix}_PORT`] ??= url;
+    if (name !== null) variables[`${prefix}_SERVICE_PORT_${upper(name)}`] = `${number}`;
+    variables[each] = url;
+    variables[`${each}_PROTO`] = protocol.toLowerCase();
+    variables[`${each}_PORT`] = `${number}`;
+    variables[`${each}_ADDR`] = ip;
+  }
+  return variables;
 }
 
 property(
   "variables that Kubernetes sets for services are neither reported nor read as options",
-  fc.property(service, fc.array(port, { minLength: 1, maxLength: 3 }), (name, ports) => {
-    const variables = variablesOf(name, ports);
-    expect(unknownVariables(program, variables)).toEqual([]);
-    const options = new Set(everyVariable(program));
-    expect(variables.filter((variable) => options.has(variable))).toEqual([]);
-  }),
+  fc.property(
+    service,
+    fc.array(port, { minLength: 1, maxLength: 3 }),
+    fc.oneof(fc.ipV4(), fc.ipV6()),
+    (name, ports, ip) => {
+      const variables = variablesOf(name, ip, ports);
+      expect(unknownVariables(program, variables)).toEqual([]);
+      const options = new Set(everyVariable(program));
+      expect(Object.keys(variables).filter((variable) => options.has(variable))).toEqual([]);
+    },
+  ),
 );
 
 test("no option's variable has the suffix of a Kubernetes service variable", () => {
@@ -61,13 +69,28 @@ test("no option's variable has the suffix of a Kubernetes service variable", () 
 test("other variables are reported with the nearest name", () => {
   const names = ["PATH", "TSORACLE_LISTEN", "TSORACLE_LISTN", "TSORACLE_MAX_SEQ_KEY"];
   const others = ["TSORACLE_QQQQQQQQQQ", "TSORACLE_INIT", "TSORACLE_PORTAL", "TSORACLE_SERVICE"];
-  expect(unknownVariables(program, [...names, ...others])).toEqual([
+  const environment = Object.fromEntries([...names, ...others].map((name) => [name, "1"]));
+  expect(unknownVariables(program, environment)).toEqual([
     "unknown environment variable TSORACLE_LISTN (did you mean TSORACLE_LISTEN?)",
     "unknown environment variable TSORACLE_MAX_SEQ_KEY (did you mean TSORACLE_MAX_SEQ_KEYS?)",
     "unknown environment variable TSORACLE_QQQQQQQQQQ",
     "unknown environment variable TSORACLE_INIT: --init cannot be set in the environment",
     expect.stringMatching(/^unknown environment variable TSORACLE_PORTAL\b/),
     expect.stringMatching(/^unknown environment variable TSORACLE_SERVICE\b/),
+  ]);
+});
+
+test.each([
+  ["TSORACLE_PORT", "6000"],
+  ["TSORACLE_METRICS_PORT", "9000"],
+  ["TSORACLE_PORT_1_LISTEN", "127.0.0.1:6000"],
+  ["TSORACLE_SERVICE_PORT_ACCESS", "/etc/access.json"],
+])("%s=%s is reported, although a service has similar variables", (name, value) => {
+  const service = variablesOf("tsoracle", "10.96.0.7", [
+    { name: "grpc", number: 1, protocol: "TCP" },
+  ]);
+  expect(unknownVariables(program, { ...service, [name]: value })).toEqual([
+    expect.stringContaining(name),
   ]);
 });
 

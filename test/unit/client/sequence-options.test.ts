@@ -2,7 +2,6 @@
 import { expect, test } from "vitest";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
 import { ScriptedWorld } from "../../support/client/client-world.ts";
-import { captureWarnings, unknownOption } from "../../support/warnings.ts";
 
 /** Resolves with the error or "granted", and the number of blocks that the node granted. */
 async function outcomeOf(call: (client: OracleClient) => Promise<unknown>) {
@@ -22,7 +21,7 @@ const request = { key: "k", count: 1 };
 const refused = (text: string) => [expect.stringMatching(`TSO_INVALID_ARGUMENT: .*${text}`), 0];
 
 test.each([
-  ...["order-1", 4711, 4711n].map((options) => [options, "4711|order-1"] as const),
+  ...["order-1", 4711, 4711n].map((options) => [options, "takes an object"] as const),
   ...NAMES.map((name) => [{ [name]: "order-1", deadlineMs: 50 }, name] as const),
   [{ claim: undefined, claimId: "order-1" }, "claimId"] as const,
   [{ since: 1, claimId: "order-1" }, "claimId"] as const,
@@ -42,16 +41,6 @@ test.each(["claim", ...NAMES])("%j in a request of a batch is refused", async (n
 test("a request with another claim than its batch is refused", async () => {
   const requests = [{ ...request, claim: "order-2" }];
   expect(await outcomeOf((client) => client.getSeqBatch(requests, { claim: "order-1" }))).toEqual(
-    refused("one claim for all"),
+    refused("one idempotency key"),
   );
 });
-
-test.each([false, { class: "a" }, { chain: "a" }, { claimedBy: "a" }, { claimId: undefined }])(
-  "the options %o still take a number",
-  async (options) => {
-    const warnings = captureWarnings();
-    const outcome = await outcomeOf((client) => client.getSeq("k", 1, options as never));
-    expect(outcome).toEqual(["granted", 1]);
-    expect(warnings()).toEqual(Object.keys(options).map(unknownOption));
-  },
-);

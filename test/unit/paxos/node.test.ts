@@ -423,11 +423,11 @@ describe("a wrong option is refused with its name and what it must be, and the s
     ],
     [{ peers: 1 }, "peers is a Number, and must be a string"],
     [{ core: { tickMs: "10" } }, 'tickMs "10" must be a whole number from 1 to'],
-    [{ core: { ticksMs: 10 } }, "ticksMs is not an option of the log; the options are tickMs,"],
+    [{ core: { ticksMs: 10 } }, 'core has no option "ticksMs" (did you mean tickMs?)'],
     [{ diskRoom: { lowBytes: -1 } }, "diskRoom.lowBytes -1 must be a whole number from 0 to"],
     [
       { dumpdirectory: "/tmp" },
-      "dumpdirectory is not an option of a node; the options are storage,",
+      'PaxosNode.start has no option "dumpdirectory" (did you mean dumpDirectory?)',
     ],
   ])("%o", async (given, message) => {
     world = new NodeWorld(1);

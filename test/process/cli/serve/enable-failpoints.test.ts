@@ -53,14 +53,14 @@ describe.concurrent("the variable without the flag", () => {
     ]);
   });
 
-  test("injects nothing if the flag is set only in the environment", async () => {
+  test("stops a server if the flag is set only in the environment", async () => {
     const { env } = environment("journal/after-write=kill, server/request=kill");
-    const server = await processes.serve(processes.directory(), [], {
+    const ended = await processes.run(["serve", "file", "--listen", "127.0.0.1:0"], {
       env: { ...env, TSORACLE_ENABLE_FAILPOINTS: "true" },
+      cwd: processes.directory(),
     });
-    expect(await next(server).ended).toMatchObject({ code: 0, stdout: "0\n" });
-    const { stderr } = await server.stop();
-    expect(stderr).toMatch(/^warning: .*TSORACLE_ENABLE_FAILPOINTS.*--enable-failpoints.*\n\{/);
+    expect(ended).toMatchObject({ code: 2, stdout: "" });
+    expect(ended.stderr).toMatch(/^error: .*TSORACLE_ENABLE_FAILPOINTS.*--enable-failpoints/);
   });
 
   test("is known to commands that do not serve", async () => {

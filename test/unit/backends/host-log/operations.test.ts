@@ -336,7 +336,7 @@ test.each([
   [{ skip: 0 }, "would not be raised"],
   [{ sequences: { Receipts: 9n } }, "allowSimilarKeys"],
   [{ sequences: { receipts: 9 } }, "must be a bigint"],
-  [{ sequence: { receipts: 9n } }, "has no option sequence"],
+  [{ sequence: { receipts: 9n } }, 'has no option "sequence" (did you mean sequences?)'],
   [{ skip: 5, oracle: new OracleMachine() }, "the OracleMachine in machine"],
   [{ skip: 5, oracle: undefined }, "the OracleMachine in machine"],
   [{ skip: 5, snapshot: "backup.bin" }, "the option snapshot"],

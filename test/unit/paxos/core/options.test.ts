@@ -47,7 +47,7 @@ test("a given value replaces only its own default, and undefined replaces none",
 
 test("an unknown option is refused, and the error lists the known ones", () => {
   expect(() => resolveCoreOptions({ readTick: 7 } as object)).toThrow(
-    /readTick is not an option of the log; the options are tickMs, /,
+    /core has no option "readTick".* Its options are tickMs, /,
   );
 });
 

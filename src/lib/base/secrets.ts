@@ -2,6 +2,7 @@
  * Keeps passwords, tokens and keys out of messages, which may quote a value that was given in the
  * wrong place. A password can contain any delimiter, so a doubtful case hides too much.
  */
+import { quoteForShell } from "./shell.ts";
 
 const HIDDEN = "***";
 
@@ -12,6 +13,8 @@ const PORT = /\d{1,5}\b(?:(?!:\/\/)[^"'@\n])*(?:$|["'\n]|:\/\/)/.source;
 const IN_MESSAGES: readonly RegExp[] = [
   /(-----BEGIN [A-Z ]*PRIVATE KEY-----)(?!\*\*\*).*?(?:-----END [A-Z ]*-----|$)/gs,
   /(\btso_)[\w-]{43}/g,
+  // A parameter or a keyword, up to the next one or the end of the quotation.
+  /((?:password|[?&]\w{0,20}token) ?= ?)(?!\*\*\*)(?:'(?:\\.|[^'\\])*'|.+?(?=[&; ]\w+=|["'] |["']?$))/gim,
   // SCHEME://USER:PASSWORD@, up to the last @ before the message quotes the URL again. A path
   // that was resolved has only one slash.
   new RegExp(
@@ -22,14 +25,10 @@ const IN_MESSAGES: readonly RegExp[] = [
   /(\b(?!postgres)[a-z]{2,30}:\/\/)[^\s:/@]+(?=@)/gi,
   // USER:PASSWORD@HOST:PORT. Without the port, it could be a key with an email address.
   /((?:^|[\s"'=,])[^\s:/"'=,@]+:)(?!\/)\S{1,4096}(?=@[\w.:[\]-]{1,255}:\d)/g,
-  // A parameter or a keyword, up to the next one or the end of the quotation.
-  /((?:password|[?&]\w{0,20}token) ?= ?)(?!\*\*\*)(?:'(?:\\.|[^'\\])*'|.+?(?=[&; ]\w+=|["'] |["']?$))/gim,
   // A field of an object.
   /(password["']?: ?(["']))(?:\\.|(?!\2).)+/gi,
 ];
 
-/** Matches where a secret may begin in a value whose end is known. A group has the secret. */
-const IN_VALUES = /:(?!\/\/)(?=(.+)@)|password ?=(?=(.+))/gis;
 /** How many characters before a secret identify its place in a message. */
 const CONTEXT_LENGTH = 4;
 
@@ -39,7 +38,11 @@ const CONTEXT_LENGTH = 4;
  * message has only the beginning, such as the part before a comma.
  */
 export function hideSecrets(message: string, values: readonly string[] = []): string {
-  const spellings = values.flatMap((value) => [value, JSON.stringify(value).slice(1, -1)]);
+  const spellings = values.flatMap((value) => [
+    value,
+    JSON.stringify(value).slice(1, -1),
+    quoteForShell(value).slice(1, -1),
+  ]);
   return IN_MESSAGES.reduce(
     (text, pattern) => text.replace(pattern, `$1${HIDDEN}`),
     spellings.reduce(hideQuoted, message),
@@ -68,14 +71,20 @@ export function describeSecretFile(option: string, path: string, message: string
   return `${option} must be the path of a file, but there is no such file (${code}). Its value is not shown, because it may be the secret itself`;
 }
 
+/** In a value, all that follows `password=` may be secret, and so may a colon's text up to an @. */
 function hideQuoted(message: string, value: string): string {
+  const keyword = /password ?=/i.exec(value);
+  const keywordEnd = keyword === null ? value.length : keyword.index + keyword[0].length;
+  const loginEnd = value.lastIndexOf("@", keywordEnd - 1);
+  const spans = [...value.matchAll(/:(?!\/\/)/g)].map(
+    ({ index }) => [index + 1, loginEnd] as const,
+  );
   let text = message;
-  for (const match of value.matchAll(IN_VALUES)) {
-    const secret = match[1] ?? match[2] ?? "";
-    const start = match.index + match[0].length;
-    const itemStart = value.lastIndexOf(",", match.index) + 1;
+  for (const [start, end] of [...spans, [keywordEnd, value.length] as const]) {
+    if (start >= end) continue;
+    const itemStart = value.lastIndexOf(",", start - 1) + 1;
     const context = value.slice(Math.max(itemStart, start - CONTEXT_LENGTH), start);
-    text = hideAfter(text, context, secret);
+    text = hideAfter(text, context, value.slice(start, end));
   }
   return text;
 }

@@ -61,4 +61,45 @@ export const COMMAND_MUTANTS: readonly Mutant[] = [
     ["a node's data is a first run", FOUNDING, "(name) => name === NEW_CLUSTER", "() => true"],
     ["empty nodes wait forever", "src/cli/cluster/cluster.ts", "await checkNodeData(dataDir);", ""],
   ]),
+  {
+    name: "secrets: a repeated key in a JSON file is accepted",
+    edits: [
+      {
+        file: "src/lib/base/encoding/strict-json.ts",
+        find: "if (name in fields)",
+        replace: "if (false)",
+      },
+    ],
+    tests: ["test/unit/cli/config-file.test.ts"],
+  },
+  {
+    name: "secrets: an error of a command is printed as it is",
+    edits: [
+      {
+        file: "src/cli/main.ts",
+        find: "hideInError(line, args, withSubcommands(program))",
+        replace: "line",
+      },
+    ],
+    tests: ["test/smoke/secrets.property.test.ts"],
+  },
+  {
+    name: "secrets: a list is split within a password",
+    edits: [
+      { file: "src/lib/base/secrets.ts", find: 'list.includes("@") ? [list] : ', replace: "" },
+    ],
+    tests: ["test/smoke/secrets.property.test.ts"],
+  },
+  {
+    name: "secrets: a password is named as a missing file",
+    edits: [
+      { file: "src/lib/base/secrets.ts", find: "isPath || code === undefined", replace: "true" },
+    ],
+    tests: ["test/smoke/secrets.property.test.ts"],
+  },
+  {
+    name: "secrets: the library quotes an option as it is",
+    edits: [{ file: "src/lib/base/errors.ts", find: "hideSecrets(detail)", replace: "detail" }],
+    tests: ["test/smoke/secrets.property.test.ts"],
+  },
 ];

@@ -310,4 +310,26 @@ export const STORE_MUTANTS: readonly Mutant[] = [
     ],
     tests: ["test/unit/oracle/drivers/store-driver.property.test.ts"],
   },
+  {
+    name: "secrets: sslmode=require does not verify PostgreSQL",
+    edits: [
+      {
+        file: "src/backends/stores/postgres/target.ts",
+        find: 'mode === "require" && sslmode !== "no-verify"',
+        replace: "false",
+      },
+    ],
+    tests: ["test/process/backends/postgres-verification.test.ts"],
+  },
+  {
+    name: "secrets: uselibpqcompat turns the log's verification off",
+    edits: [
+      {
+        file: "src/backends/logs/postgres/options.ts",
+        find: "`${url}&sslmode=verify-full`",
+        replace: "url",
+      },
+    ],
+    tests: ["test/process/backends/postgres-verification.test.ts"],
+  },
 ];

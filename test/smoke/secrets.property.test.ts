@@ -174,6 +174,11 @@ property(
   }),
 );
 
+test("the library omits a password that is the value of another option", () => {
+  const options = JSON.parse(`{ "deadlineMs": "postgres://root:${MARK}@${ADDRESS}" }`);
+  expect(() => OracleClient.connect(ADDRESS, options)).toThrow(`root:***@${ADDRESS}`);
+});
+
 test("an invalid NATS address is refused without its password", async () => {
   const connection = { servers: [`nats://root:${MARK}/${MARK}@${ADDRESS}`] };
   const failure = await createJetStreamLog({ connection, stream: "a" }).catch((error) => error);
@@ -194,6 +199,6 @@ test.each([
 
 test("a message keeps everything around a password", async () => {
   expect(await run(["ts", "--endpoints", `https://ann:a,b c@${ADDRESS}`])).toContain(
-    `argument 'https://ann:***@${ADDRESS}' is invalid`,
+    `argument 'https://ann:***@${ADDRESS}' is invalid. "ann:***@${ADDRESS}" is not HOST:PORT`,
   );
 });

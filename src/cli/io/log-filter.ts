@@ -1,5 +1,6 @@
 /** Parses `--log`, which is a level or a filter in the syntax of Rust's `tracing` library. */
 import { InvalidArgumentError } from "commander";
+import { hideInValue } from "../../lib/base/secrets.ts";
 
 export type LogLevel = "debug" | "info" | "warn" | "error" | "silent";
 
@@ -27,7 +28,9 @@ export function parseLogFilter(text: string): LogFilter {
   let general: LogLevel | undefined;
   let own: LogLevel | undefined;
   const ignored: string[] = [];
-  for (const part of text.split(",").map((each) => each.trim())) {
+  for (const part of hideInValue(text)
+    .split(",")
+    .map((each) => each.trim())) {
     const [, target, name = ""] = /^(?:(.*)=)?(.*)$/s.exec(part) ?? [];
     const level = LEVELS.get(name.toLowerCase());
     if (target === undefined && level === undefined) {

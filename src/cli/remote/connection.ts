@@ -1,10 +1,12 @@
 /** The connection options of the client commands, and the client that is built from them. */
+
 import { type Command, Option } from "commander";
 import { parseToken, requireLoopback, TOKEN_LENGTH_MAX } from "../../client/connection/token.ts";
 import type { ClientOptions, OracleClient } from "../../client/index.ts";
 import { decodeText } from "../../lib/base/encoding/text-file.ts";
 import { type ErrorCode, isAccessError, OracleError } from "../../lib/base/errors.ts";
 import { EXIT, type ExitCode, ExitError, usageError } from "../../lib/base/exit-codes.ts";
+import { splitAddresses } from "../../lib/base/secrets.ts";
 import { loadTls } from "../../lib/net/certificates.ts";
 import { exitCodeOfCall } from "../io/exit-codes.ts";
 import { option, readSwitches, TOKEN } from "../options/config.ts";
@@ -117,7 +119,7 @@ const SCHEME = /^https?:\/\//;
 
 /** @param previous the endpoints from earlier uses of the flag, or the default */
 function parseEndpoints(text: string, previous: readonly string[] | undefined): readonly string[] {
-  const added = text.split(",").map((each) => {
+  const added = splitAddresses(text).map((each) => {
     const [scheme = ""] = SCHEME.exec(each) ?? [];
     const address = each.slice(scheme.length);
     return scheme + parseAddress(scheme === "" ? address : address.replace(/\/$/, ""));

@@ -18,13 +18,13 @@ const IN_MESSAGES: readonly RegExp[] = [
   // SCHEME://USER:PASSWORD@, up to the last @ before the message quotes the URL again. A path
   // that was resolved has only one slash.
   new RegExp(
-    String.raw`(\b[a-z][a-z\d+]{1,30}:/+[^\s:/[]*:)(?!${PORT})(?:(?!\1).){1,4096}(?=@(?!\s))`,
+    String.raw`(\b[a-z][a-z\d+]{1,30}:/+[^\s:/[]*:)(?!\*\*\*|${PORT})(?:(?!\1).){1,4096}(?=@(?!\s))`,
     "gis",
   ),
   // SCHEME://TOKEN@, as in NATS. In PostgreSQL, that is a user.
   /(\b(?!postgres)[a-z]{2,30}:\/\/)[^\s:/@]+(?=@)/gi,
   // USER:PASSWORD@HOST:PORT. Without the port, it could be a key with an email address.
-  /((?:^|[\s"'=,])[^\s:/"'=,@]+:)(?!\/)\S{1,4096}(?=@[\w.:[\]-]{1,255}:\d)/g,
+  /((?:^|[\s"'=,])[^\s:/"'=,@]+:)(?!\/|\*\*\*)\S{1,4096}(?=@[\w.:[\]-]{1,255}:\d)/g,
   // A field of an object.
   /(password["']?: ?(["']))(?:\\.|(?!\2).)+/gi,
 ];

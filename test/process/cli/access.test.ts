@@ -117,8 +117,8 @@ test("--token-file overrides the variable, and no mistake prints the token", asy
   });
   write("both.token", `token ${operator.token}\nhash ${operator.hash}\n`);
   expectUsageError(await run("ts --token-file both.token", ""), ["--token-file both.token"]);
-  expectUsageError(await run(`ts --token-file ${operator.token}`, ""), ["tso_***"]);
-  expectUsageError(await run(`ts --token=${operator.token}`, ""), ["tso_***"]);
+  expectUsageError(await run(`ts --token-file ${operator.token}`, ""), ["path of a file"]);
+  expectUsageError(await run(`ts --token=${operator.token}`, ""), ["--token=***"]);
   expectUsageError(await run("ts", operator.hash), ["TSORACLE_TOKEN", "hash"]);
 });
 

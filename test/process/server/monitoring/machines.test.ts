@@ -102,7 +102,7 @@ test("an upgrade that waits for a node is healthy, and a failed migration is not
   expect((await readPage(leader)).warnings).toContainEqual({
     code: "migration-failed",
     severity: "warning",
-    problem: expect.stringContaining("no currency"),
+    problem: expect.stringContaining("failed: (the reason is in the log"),
     advice: expect.stringContaining("migrate"),
   });
 });

@@ -326,8 +326,8 @@ export const STORE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/backends/logs/postgres/options.ts",
-        find: "`${url}&sslmode=verify-full`",
-        replace: "url",
+        find: "&sslmode=verify-full",
+        replace: "",
       },
     ],
     tests: ["test/process/backends/postgres-verification.test.ts"],

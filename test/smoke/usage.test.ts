@@ -234,7 +234,7 @@ describe("a configuration file", () => {
     ],
     ["a time without a unit", { "window-ahead": 3 }, ['"window-ahead"', '"3"', "250ms"]],
     ["an unknown log level", { log: "loud" }, ['"log"', '"loud"', "trace,"]],
-    ["a list as a value", { listen: ["127.0.0.1:0"] }, ['"listen"', '["127.0.0.1:0"]', "string"]],
+    ["a list as a value", { listen: ["127.0.0.1:0"] }, ['"listen"', "an array", "string"]],
     ["null as a value", { listen: null }, ['"listen"', "null", "string"]],
     [
       "a string for a switch",

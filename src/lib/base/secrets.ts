@@ -2,7 +2,6 @@
  * Keeps passwords, tokens and keys out of messages, which may quote a value that was given in the
  * wrong place. A password can contain any delimiter, so a doubtful case hides too much.
  */
-import { quoteForShell } from "./shell.ts";
 
 const HIDDEN = "***";
 
@@ -38,14 +37,9 @@ const CONTEXT_LENGTH = 4;
  * message has only the beginning, such as the part before a comma.
  */
 export function hideSecrets(message: string, values: readonly string[] = []): string {
-  const spellings = values.flatMap((value) => [
-    value,
-    JSON.stringify(value).slice(1, -1),
-    quoteForShell(value).slice(1, -1),
-  ]);
   return IN_MESSAGES.reduce(
     (text, pattern) => text.replace(pattern, `$1${HIDDEN}`),
-    spellings.reduce(hideQuoted, message),
+    values.reduce(hideQuoted, message),
   );
 }
 
@@ -91,14 +85,21 @@ function hideQuoted(message: string, value: string): string {
 
 /** Hides as much of `secret` as follows each occurrence of `context`. */
 function hideAfter(text: string, context: string, secret: string): string {
+  // The message may have quoted the value as JSON, or for a shell.
+  const spellings = [secret, JSON.stringify(secret).slice(1, -1), secret.replaceAll("'", "'\\''")];
   let hidden = "";
   let from = 0;
   for (let at = text.indexOf(context); at !== -1; at = text.indexOf(context, from)) {
     const start = at + context.length;
-    let length = 0;
-    while (length < secret.length && text[start + length] === secret[length]) length += 1;
+    const length = Math.max(...spellings.map((each) => countMatching(text, start, each)));
     hidden += text.slice(from, start) + (length > 0 ? HIDDEN : "");
     from = start + length;
   }
   return hidden + text.slice(from);
+}
+
+function countMatching(text: string, start: number, secret: string): number {
+  let length = 0;
+  while (length < secret.length && text[start + length] === secret[length]) length += 1;
+  return length;
 }

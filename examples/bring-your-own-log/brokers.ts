@@ -11,19 +11,21 @@ import { connect, type NatsConnection } from "@nats-io/transport-node";
 
 const START_MS = 60_000;
 
+type Settings = { readonly cluster?: object; readonly [name: string]: unknown };
+
 export class Brokers {
   readonly servers: readonly string[];
   readonly processes: ChildProcess[] = [];
   readonly #routes: readonly string[];
   readonly #env: NodeJS.ProcessEnv;
-  readonly #settings: object;
+  readonly #settings: Settings;
   readonly #directory = mkdtempSync(join(tmpdir(), "tsoracle-jetstream-"));
 
   /**
    * @param ports three for clients, and three for the cluster
    * @param settings further configuration of every server, such as `tls`
    */
-  constructor(ports: readonly number[], env = process.env, settings = {}) {
+  constructor(ports: readonly number[], env = process.env, settings: Settings = {}) {
     const addresses = ports.map((port) => `127.0.0.1:${port}`);
     this.servers = addresses.slice(0, 3);
     this.#routes = addresses.slice(3);
@@ -41,8 +43,8 @@ export class Brokers {
       listen: this.servers[index],
       // Without this, a power loss can take the acknowledged entries of the last two minutes.
       jetstream: { store_dir: directory, sync_interval: "always" },
-      cluster: { name: "example", listen: this.#routes[index], routes },
       ...this.#settings,
+      cluster: { name: "example", listen: this.#routes[index], routes, ...this.#settings.cluster },
     };
     writeFileSync(`${directory}.conf`, JSON.stringify(config, undefined, 2));
     this.processes[index] = spawn("nats-server", ["--config", `${directory}.conf`], {

@@ -26,6 +26,38 @@ import { FaultProxy } from "../../../support/wire/fault-proxy.ts";
 
 const ENTRY = Uint8Array.of(1);
 
+test.skipIf(isMissing("nats-server"))(
+  "the backend shares its stream and bucket with a copy of 0.5.0's example",
+  async () => {
+    // By default, servers confirm a new consumer on one route, and announce its subscription on
+    // another. A first pull that precedes the announcement is dropped, and the old reader then waits
+    // for 30 s or more. A single route keeps the two in order.
+    const brokers = new Brokers(await reservePorts(6), TOOLS_ENV, { cluster: { pool_size: -1 } });
+    onTestFinished(() => brokers.stop());
+    const nats = await dial(brokers.servers);
+    onTestFinished(() => nats.close());
+    const stream = "shared";
+    await createStream(nats, stream);
+    const connection = { servers: [...brokers.servers] };
+    const backend = await createJetStreamLog({ connection, stream, deletesEntries: true });
+    onTestFinished(() => backend.close());
+    const old = await released.openJetStream(nats, stream, { deletesEntries: true });
+    await expectSharedLog([old, backend, old]);
+    for (const [writer, reader] of [
+      [old, backend],
+      [backend, old],
+    ] as const) {
+      const bytes = randomBytes(256 * 1024 + 1);
+      await writer.saveSnapshot(1_000, bytes);
+      await writer.saveSnapshot(999, ENTRY);
+      expect(bytes.equals((await reader.loadSnapshot()) ?? expect.fail())).toBe(true);
+    }
+    await backend.trim(1_000);
+    const { state } = await (await jetstreamManager(nats)).streams.info(`OBJ_${stream}`);
+    expect(state.messages, "three chunks and a description").toBe(4);
+  },
+);
+
 describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
   let brokers: Brokers;
   let nats: NatsConnection;
@@ -80,23 +112,6 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
 
   describe("conformance", () => {
     for (const { name, run } of listBackendTests(() => create())) test(name, run);
-  });
-
-  test("the backend shares its stream and bucket with a copy of 0.5.0's example", async () => {
-    const backend = await create();
-    const old = await released.openJetStream(nats, stream, { deletesEntries: true });
-    await expectSharedLog([old, backend, old]);
-    for (const [writer, reader] of [
-      [old, backend],
-      [backend, old],
-    ] as const) {
-      const bytes = randomBytes(256 * 1024 + 1);
-      await writer.saveSnapshot(1_000, bytes);
-      await writer.saveSnapshot(999, ENTRY);
-      expect(bytes.equals((await reader.loadSnapshot()) ?? expect.fail())).toBe(true);
-    }
-    await backend.trim(1_000);
-    expect((await readState(`OBJ_${stream}`)).messages, "three chunks and a description").toBe(4);
   });
 
   test.for([

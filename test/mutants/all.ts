@@ -21,6 +21,7 @@ import type { Mutant } from "./mutant.ts";
 import { NEW_KEY_MUTANTS } from "./new-keys.ts";
 import { NODE_MUTANTS } from "./node.ts";
 import { NUMBERING_MUTANTS } from "./numbering.ts";
+import { OPTION_MUTANTS } from "./options.ts";
 import { ORACLE_MUTANTS } from "./oracle.ts";
 import { PORT_MUTANTS } from "./ports.ts";
 import { PROTOCOL_MUTANTS } from "./protocol.ts";
@@ -67,6 +68,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   logs: LOG_MUTANTS,
   clients: CLIENT_MUTANTS,
   "new-keys": NEW_KEY_MUTANTS,
+  options: OPTION_MUTANTS,
   numbering: NUMBERING_MUTANTS,
   turns: TURN_MUTANTS,
   disk: DISK_MUTANTS,

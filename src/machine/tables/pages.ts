@@ -56,7 +56,8 @@ export function readPage(
   const { token, ...range } = options;
   const through = Number.MAX_SAFE_INTEGER;
   const limit = integerArgument("limit", range.limit ?? LIMIT_DEFAULT, { from: 1, through });
-  let bounds = resolve(range);
+  // The copy would hide that `options` is a promise or a map.
+  let bounds = resolve("token" in options ? range : options);
   const seed = crc32(`${id} ${bounds.isReversed} ${bounds.prefix ?? ""}`);
   if (token !== undefined && token !== null) {
     bounds = continueAfter(bounds, decodeToken(subject, token, seed));

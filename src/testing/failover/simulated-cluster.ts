@@ -4,11 +4,12 @@
  */
 
 import { inspect, types } from "node:util";
-import type { ClientOptions } from "../../client/options.ts";
+import { CLIENT_OPTIONS, type ClientOptions } from "../../client/options.ts";
 import { OracleClient } from "../../client/oracle-client.ts";
 import type { ClientWorld } from "../../client/routing/retry.ts";
 import { invalidOption, messageOf, OracleError } from "../../lib/base/errors.ts";
 import type { FailpointName } from "../../lib/base/failpoint-sites.ts";
+import { refuseUnknownOptions } from "../../lib/base/known-options.ts";
 import { createPrng, type Prng } from "../../lib/base/prng.ts";
 import { type Caller, TRUSTED_CALLER, type UnaryMethod } from "../../lib/grpc/core/service.ts";
 import { DAY_MS } from "../../lib/platform/format.ts";
@@ -564,6 +565,7 @@ export abstract class SimulatedCluster<Node> {
     timers: PeerTimers,
     findCaller = () => toCaller(options.token),
   ): OracleClient {
+    refuseUnknownOptions("client", options, CLIENT_OPTIONS);
     const allowed = { ...options, allowTokensWithoutTls: true };
     const create = (world: ClientWorld) =>
       OracleClient.inWorld(ids.map(endpointOf), allowed, world);

@@ -1,8 +1,10 @@
 /** TSORACLE_ environment variables, including those that Kubernetes sets for services. */
+
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { createProgram } from "../../../src/cli/main.ts";
 import { unknownVariables } from "../../../src/cli/options/config.ts";
+import { expectUsageError, runInProcess } from "../../support/in-process.ts";
 import { property } from "../../support/property.ts";
 
 const program = await createProgram();
@@ -92,6 +94,12 @@ test.each([
   expect(unknownVariables(program, { ...service, [name]: value })).toEqual([
     expect.stringContaining(name),
   ]);
+});
+
+test("a server reports an unknown variable before it reads its options", async () => {
+  const env = { TSORACLE_ACCESS_FILE: "access.json" };
+  const ended = await runInProcess(["serve", "file", "--listen", "nowhere"], { env });
+  expectUsageError(ended, ["TSORACLE_ACCESS_FILE", "TSORACLE_ACCESS?"]);
 });
 
 function everyVariable(command: typeof program): readonly string[] {

@@ -118,7 +118,9 @@ property(
     fc.noBias(fc.constantFrom(...PLACES)),
     fc.constantFrom(...WAYS),
     secretValue,
-    async (place, way, value) => expect(await plant(place, way, value)).not.toContain(MARK),
+    async (place, way, value) => {
+      expect(await plant(place, way, value)).not.toContain(MARK);
+    },
   ),
   { runs: 1_500 },
 );

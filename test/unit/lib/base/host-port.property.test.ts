@@ -47,7 +47,8 @@ test.each(
   Object.entries(REFUSED).flatMap(([problem, texts]) => texts.map((text) => [text, problem])),
 )("%j is refused", (text, problem) => {
   const check = () => checkHostPort("listen", text);
-  expect(check).toThrow(`TSO_INVALID_OPTION: listen ${JSON.stringify(text)} is not HOST:PORT`);
+  const shown = text.replace(/:.+@/, ":***@");
+  expect(check).toThrow(`TSO_INVALID_OPTION: listen ${JSON.stringify(shown)} is not HOST:PORT`);
   expect(check).toThrow(problem);
 });
 

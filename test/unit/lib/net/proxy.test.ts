@@ -63,13 +63,13 @@ describe("a proxy's URL", () => {
   });
 
   test.each([
-    ["socks5://ann:secret@proxy.example:1080", /grpc_proxy has a socks5:\/\//],
-    ["https://ann:secret@proxy.example", /grpc_proxy has a https:\/\//],
-    ["http://ann:secret@", /grpc_proxy is not a valid URL/],
-    ["http://ann:secret@proxy.example:99999", /grpc_proxy is not a valid URL/],
-    ["http://ann:sec#secret@proxy.example:3128", /grpc_proxy is not a valid URL/],
-    ["http://ann:123#secret@proxy.example:3128", /grpc_proxy has a \/ \? or #/],
-    ["http://ann:123/secret@proxy.example:3128", /grpc_proxy has a \/ \? or #/],
+    ["socks5://ann:s3cret@proxy.example:1080", /grpc_proxy has a socks5:\/\//],
+    ["https://ann:s3cret@proxy.example", /grpc_proxy has a https:\/\//],
+    ["http://ann:s3cret@", /grpc_proxy is not a valid URL/],
+    ["http://ann:s3cret@proxy.example:99999", /grpc_proxy is not a valid URL/],
+    ["http://ann:sec#s3cret@proxy.example:3128", /grpc_proxy is not a valid URL/],
+    ["http://ann:123#s3cret@proxy.example:3128", /grpc_proxy has a \/ \? or #/],
+    ["http://ann:123/s3cret@proxy.example:3128", /grpc_proxy has a \/ \? or #/],
   ])("%s is refused without revealing its password", (value, message) => {
     const read = () => proxyFor({ host: "oracle.example", port: 1 }, { grpc_proxy: value });
     expect(read).toThrow(message);
@@ -77,7 +77,7 @@ describe("a proxy's URL", () => {
       read();
     } catch (error) {
       expect(error).toMatchObject({ code: "TSO_INVALID_OPTION" });
-      expect(inspect(error), "with its causes").not.toContain("secret");
+      expect(inspect(error), "with its causes").not.toContain("s3cret");
     }
   });
 

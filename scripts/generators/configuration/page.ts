@@ -41,6 +41,9 @@ In the file and the environment, a switch is \`true\` or \`false\`, and a list i
 commas. Durations are integers with a unit, such as \`250ms\` or \`30d\`. An address is
 \`HOST:PORT\`, with an IPv6 host in brackets, such as \`[::1]:50551\`.
 
+A key that appears twice in the file is an error. A repeated flag causes a warning, and its last
+value counts, so that a script can override its defaults.
+
 Save the configuration file, and every other text file that tsoracle reads, as UTF-8 or as UTF-16 with a byte
 order mark. A file in another encoding, such as Latin-1, is refused.
 

@@ -222,7 +222,7 @@ test("after an unknown outcome, the problem says how to get the lease that was g
     problem(503, "TSO_OUTCOME_UNKNOWN", "/v1/leases/exclusive", "unknown"),
   );
   const [granted] = server.serving.view.leases();
-  const [, holderEpoch] = /holderEpoch (\d+)/.exec(`${lost.body.detail}`) ?? [];
+  const [, holderEpoch] = /holderEpoch (\d+)/.exec(JSON.stringify(lost.body)) ?? [];
   const again = await send("POST /v1/leases/exclusive", { body: { ...body, holderEpoch } });
   expect(again).toMatchObject({ status: 200, body: { id: `${granted?.id}` } });
 });

@@ -25,9 +25,9 @@ class Register extends TallyMachine {
 const REFUSED = { code: "TSO_INVALID_ARGUMENT", detail: expect.stringContaining("initSeq") };
 const FAILED = { ...REFUSED, code: "TSO_COMMAND_FAILED" };
 
-async function start() {
+async function start(flushDelayMs = 0) {
   const machines = () => ({ box, register: new Register() });
-  const cluster = await TestCluster.start({ machines, seed: 1, linkDelayMs: 20 });
+  const cluster = await TestCluster.start({ machines, seed: 1, linkDelayMs: 20, flushDelayMs });
   const leader = await cluster.serves();
   const propose = (id: number, key: string, claim?: string) => {
     const command = takeBlocks({ key, count: 1, ...(claim && { claim }) });
@@ -73,7 +73,8 @@ test("a look-alike is still known after snapshots, restarts and a new leader", a
 });
 
 test("a key whose creation is in flight is not refused", async () => {
-  const { cluster, leader, propose } = await start();
+  // A barrier needs no flush, so it ends before the creation does.
+  const { cluster, leader, propose } = await start(150);
   await using _ = cluster;
   const { machines, oracle } = cluster.node(leader);
   await machines.box.take("other");

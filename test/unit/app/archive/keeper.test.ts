@@ -550,9 +550,9 @@ test.each(["2026-12-28T14:05:00+01:00", "2026-12-28 14:05+01", "2026-12-28t13:05
 );
 
 test.each([
-  [{ archive: "/archive" }, "must be an object"],
-  [{ archive: null }, "must be an object"],
-  [{ archive: { directory: ARCHIVE, days: 3 } }, "must be an object"],
+  [{ archive: "/archive" }, "takes an object"],
+  [{ archive: null }, "takes an object"],
+  [{ archive: { directory: ARCHIVE, days: 3 } }, 'has no option "days"'],
   [{ archive: { directory: ARCHIVE, keepDays: 0 } }, "keepDays is 0"],
   [{ archive: { directory: ARCHIVE, keepDays: "7" } }, "keepDays is '7'"],
   [{ archive: { directory: "/data/archive" } }, "overlaps the data directory"],

@@ -242,8 +242,9 @@ describe("with a running application", () => {
   test.each(["take", "refuse", "list"] as const)("the command %s fails", async (name) => {
     const call = node().machines.shop[name] as (options: unknown) => Promise<unknown>;
     await expect(call({ typo: 1 })).rejects.toThrow('has no option "typo"');
-    for (const each of ["not-found", 404])
+    for (const each of ["not-found", 404]) {
       await expect(call(each)).rejects.toThrow("takes an object");
+    }
   });
 
   test("a query's refusal checks its options, and forEach can still refuse", async () => {

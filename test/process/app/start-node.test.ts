@@ -38,7 +38,7 @@ test.each([
   [{ id: "1", peers: "1=127.0.0.1:1,2=127.0.0.1:2" }, "id is a String"],
   [{ id: 1, peers: "1=127.0.0.1:1,2=127.0.0.1:2", peerListen: "0.0.0.0:0" }, "peerTls"],
   [{ init: true, machines: { oracle: v1 } }, "reserved"],
-  [{ init: true, dir: "." }, "no option dir"],
+  [{ init: true, dir: "." }, 'no option "dir"'],
   [{ init: true, electionTimeoutMs: 5 }, "electionTimeoutMs"],
 ])("%j is refused, and leaves the directory usable", async (options, part) => {
   const directory = processes.directory();

@@ -132,7 +132,7 @@ test.each<[string, string, Record<string, string>, string]>([
     "a misspelt option",
     "export default defineApplication({ machines, strat() {} });",
     {},
-    "no option strat",
+    'no option "strat" (did you mean start?)',
   ],
   [
     "a module that starts a node",

@@ -83,7 +83,7 @@ test("misplaced options are refused, and so are two bare callbacks", () => {
   const misplaced = [table.operations, { table: "invoices" }, { pending, store }];
   for (const options of [...misplaced, { table: { pending, store } }]) {
     expect(() => oracle.client.numbering(options as never)).toThrow(
-      /TSO_INVALID_OPTION: table .*postgresTable, or \{ pending, read, store, highest \}/,
+      /TSO_INVALID_OPTION: .*table .*postgresTable, or \{ pending, read, store, highest \}/,
     );
   }
   expect(() => numbering({}, { holdsWholeSeries: "false" })).toThrow("boolean");

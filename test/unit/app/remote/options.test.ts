@@ -50,7 +50,7 @@ test.each<[unknown, string]>([
   [{ endpoints: undefined }, "endpoints"],
   [{ endpoints: "" }, "endpoint"],
   [{ endpoints: "127.0.0.1" }, "127.0.0.1"],
-  [{ endpoints, timeout: 5 }, "no option timeout"],
+  [{ endpoints, timeout: 5 }, 'no option "timeout"'],
   [{ endpoints, deadlineMs: 0 }, "deadlineMs"],
   [{ endpoints, attemptTimeoutMs: "2s" }, "attemptTimeoutMs"],
   [{ endpoints, token: 7 }, "token"],

@@ -19,8 +19,8 @@ const TEXT = "Acme\u001b[31m\u009b\u007f\u202e\r\tcolumn\nforged";
 
 /** Expects the text to be shown, but only in an escaped form. */
 function expectEscaped(output: string, what = ""): void {
-  expect(output, what).toContain("Acme");
-  expect(output, what).not.toMatch(/[^\P{Cc}\n\t]|\u202e|\tcolumn|^\s*forged/mu);
+  expect.soft(output, what).toContain("Acme");
+  expect.soft(output, what).not.toMatch(/[^\P{Cc}\n\t]|\u202e|\tcolumn|^\s*forged/mu);
 }
 
 const shop = defineMachine({
@@ -89,8 +89,8 @@ test("every command escapes keys, claims, holders, rows, refusals, addresses and
     "tables export shop orders TEXT.jsonl",
     `tables revert TEXT ${cursor}`,
     "backup TEXT.backup",
-    "token create --out TEXT.token",
-    "snapshot inspect TEXT.token",
+    "token create --out TEXT/missing/token",
+    "snapshot inspect TEXT.missing",
     "archive verify TEXT",
     "admin add-learner TEXT:1",
     "status --endpoints TEXT:1",
@@ -99,7 +99,8 @@ test("every command escapes keys, claims, holders, rows, refusals, addresses and
   ]);
   await node.close();
   writeFileSync(join(cwd, "users.json"), JSON.stringify({ [TEXT]: { admin: true } }));
-  expectEscaped((await run("serve file --access users.json --state-dir unused")).stderr);
+  const { stderr } = await run("serve file --access users.json --state-dir unused");
+  expect(stderr).toMatch(/^error: .* access rules, user [ -~]+\n$/);
   await expectAllEscaped([
     "doctor --data-dir TEXT",
     "seq list --data-dir TEXT",

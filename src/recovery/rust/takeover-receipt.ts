@@ -5,8 +5,8 @@
 import { createHash, type Hash } from "node:crypto";
 import { type FileHandle, open } from "node:fs/promises";
 import { dirname } from "node:path";
-import { getBOMEncoding } from "@exodus/bytes/encoding-lite.js";
 import { readStrictJson } from "../../lib/base/encoding/strict-json.ts";
+import { detectEncoding } from "../../lib/base/encoding/text-file.ts";
 import { U64_MAX } from "../../lib/base/encoding/u64.ts";
 import { type Epoch, epoch } from "../../lib/base/epoch.ts";
 import { messageOf, OracleError } from "../../lib/base/errors.ts";
@@ -290,7 +290,7 @@ async function readIfReceipt(path: string): Promise<Buffer | undefined> {
     if (!stats.isFile() || stats.size > BYTES_MAX) return undefined;
     const start = Buffer.alloc(2 * (FORMAT_LINE.length + 1));
     await file.read(start, 0, start.length, 0);
-    const decoder = new TextDecoder(getBOMEncoding(start) ?? "utf-8");
+    const decoder = new TextDecoder(detectEncoding(start));
     if (!decoder.decode(start).startsWith(FORMAT_LINE)) return undefined;
     return Buffer.from(decoder.decode(await file.readFile()));
   } finally {

@@ -21,7 +21,7 @@ export function decodeText(
   bytes: Uint8Array,
   { createError = usageError, allowsNul = false }: TextRules = {},
 ): string {
-  const encoding = getBOMEncoding(bytes) ?? "utf-8";
+  const encoding = detectEncoding(bytes);
   let text: string;
   try {
     text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
@@ -33,4 +33,9 @@ export function decodeText(
     throw createError(`${name} contains NUL bytes: save it as UTF-8`);
   }
   return text;
+}
+
+/** Returns the encoding that the byte order mark names, or else UTF-8. */
+export function detectEncoding(bytes: Uint8Array): string {
+  return getBOMEncoding(bytes) ?? "utf-8";
 }

@@ -239,8 +239,6 @@ describe("a TLS setting", () => {
     [{ ...OWN, CLIENT_MTLS: "true" }, "CLIENT_CA_FILE"],
     [{ ...OWN, CLIENT_MTLS: "required" }, '"required"'],
     [{ ...OWN, ...CA, TSORACLE_TLS_CLIENT_CA: "/other.crt" }, "TSORACLE_TLS_CLIENT_CA"],
-    [{ ...OWN, TSORACLE_TLS_CA: "/ca.crt" }, "TSORACLE_TLS_CA"],
-    [{ ...OWN, TSORACLE_CLIENT_MTLS: "true" }, "TSORACLE_CLIENT_MTLS"],
     [{ TSORACLE_CLIENT_TLS_CA: "/ca.crt" }, "TSORACLE_CLIENT_TLS_CA"],
     [{ TSORACLE_PEER_TLS_CA: "/ca.crt" }, "TSORACLE_PEER_TLS_CA"],
     [{ ...POD, ALLOW_INSECURE_PEER: "no" }, "ALLOW_INSECURE_PEER"],

@@ -128,6 +128,13 @@ describe("a container", () => {
     expect(readdirSync(at("data"))).toEqual([]);
   });
 
+  test.each(["TSORACLE_TLS_CA", "TSORACLE_CLIENT_MTLS"])("refuses the unknown %s", async (name) => {
+    expect(await start({ [name]: "true" }).ended).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining(name),
+    });
+  });
+
   test("creates no default directory for the separate command `serve`", async () => {
     expect(await start({}, "serve", "file").ended).toMatchObject({ code: 2 });
     expect(await start({ REQUIRE_DATA: "true" }, "serve", "--init").ended).toMatchObject({

@@ -127,12 +127,16 @@ export class Pods {
   /** Starts a node outside the release, which asks the first pod to admit it. */
   async startOutsider(cert: string, key: string): Promise<Running> {
     const [client, peer] = (await reservePorts(2)).map((port) => `127.0.0.1:${port}`);
+    const bundle = join(this.#processes.directory(), "ca.crt");
+    const cas = ["ca.crt", "client-ca.crt"].map((name) => readFileSync(join(this.#tls, name)));
+    writeFileSync(bundle, cas.join("\n"));
     return this.#processes.start([
       ...["serve", "paxos", "--data-dir", this.#processes.directory()],
       ...["--join", `127.0.0.1:${this.#port("peer", 0)}`],
+      ...["--listen", `${client}`, "--peer-listen", `${peer}`],
       ...["--advertise", `${client}`, "--peer-advertise", `${peer}`],
       ...["--peer-tls-cert", cert, "--peer-tls-key", key],
-      ...["--peer-tls-ca", `${join(this.#tls, "ca.crt")},${join(this.#tls, "client-ca.crt")}`],
+      ...["--peer-tls-ca", bundle],
     ]);
   }
 

@@ -1,10 +1,9 @@
 /** TSORACLE_ environment variables, including those that Kubernetes sets for services. */
 
 import fc from "fast-check";
-import { expect, test } from "vitest";
-import { createProgram } from "../../../src/cli/main.ts";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { createProgram, runCommand } from "../../../src/cli/main.ts";
 import { unknownVariables } from "../../../src/cli/options/config.ts";
-import { expectUsageError, runInProcess } from "../../support/in-process.ts";
 import { property } from "../../support/property.ts";
 
 const program = await createProgram();
@@ -97,9 +96,12 @@ test.each([
 });
 
 test("a server reports an unknown variable before it reads its options", async () => {
-  const env = { TSORACLE_ACCESS_FILE: "access.json" };
-  const ended = await runInProcess(["serve", "file", "--listen", "nowhere"], { env });
-  expectUsageError(ended, ["TSORACLE_ACCESS_FILE", "TSORACLE_ACCESS?"]);
+  vi.stubEnv("TSORACLE_ACCESS_FILE", "access.json");
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const lines: string[] = [];
+  const args = ["serve", "file", "--config", "/missing/tsoracle.json"];
+  expect(await runCommand(args, (line) => lines.push(line))).toBe(2);
+  expect(lines).toEqual([expect.stringMatching(/^error: .*TSORACLE_ACCESS_FILE/)]);
 });
 
 function everyVariable(command: typeof program): readonly string[] {

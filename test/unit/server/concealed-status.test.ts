@@ -40,7 +40,7 @@ function createLog(migration: string, errors: readonly string[], hasCodes: boole
     consumers,
     problems,
   };
-  const memory = { stateBytes: 0, maxStateBytes: 1, heapLimitBytes: 1 };
+  const memory = { stateBytes: 0, maxStateBytes: 1, warningBytes: 1 };
   const application = { isReady: true, memory, commands: [], problems: coded };
   return logStatus({
     problems,

@@ -314,7 +314,7 @@ test("a node that loads its data reports only that, unlike one whose cluster has
       { code: "loading-snapshot", severity: "warning", isOutOfSync: true },
     ]);
     expect(
-      readiness({ readings, fault: undefined, isStopping: false }, { mustLead: false }),
+      readiness({ readings, hasFailed: false, isStopping: false }, { mustLead: false }),
     ).toEqual({
       isHealthy: false,
       text: expect.not.stringContaining("formed"),

@@ -85,7 +85,7 @@ test("a server that cannot use its store gives the error to probes, the page and
   const text = "this server cannot use the store: disk full";
   for (const mustLead of [false, true]) {
     expect(
-      readiness({ readings: server, fault: undefined, isStopping: false }, { mustLead }),
+      readiness({ readings: server, hasFailed: false, isStopping: false }, { mustLead }),
     ).toEqual({ isHealthy: false, text });
   }
   expect(status(server)).toMatchObject({ health: "down", summary: text, leader: undefined });
@@ -106,7 +106,7 @@ test("a standby is ready while it knows the leader", () => {
   expect(readinessOf(waiting).isReady).toBe(true);
   expect(status(waiting)).toMatchObject({ summary: "oracle-1:50551 leads", health: "degraded" });
   const lost = serverReadings({ store: ETCD, serving: false, role: "unknown", epoch: undefined });
-  const state = { readings: lost, fault: undefined, isStopping: false };
+  const state = { readings: lost, hasFailed: false, isStopping: false };
   expect(readiness(state, { mustLead: false })).toEqual({
     isHealthy: false,
     text: "no leader is known; something urgent",

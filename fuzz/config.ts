@@ -5,7 +5,14 @@
 import { Command, InvalidArgumentError } from "commander";
 import { applyConfigFile } from "../src/cli/options/config.ts";
 import { readNodeList } from "../src/cli/options/node-addresses.ts";
-import { parseAddress, parseDate, parseDuration, parseU64, parseWhole, parseDurationBetween } from "../src/cli/options/values.ts";
+import {
+  parseAddress,
+  parseDate,
+  parseDuration,
+  parseDurationBetween,
+  parseU64,
+  parseWhole,
+} from "../src/cli/options/values.ts";
 import { addServe } from "../src/cli/serve/serve.ts";
 import { decodeText } from "../src/lib/base/encoding/text-file.ts";
 import { EXIT, ExitError } from "../src/lib/base/exit-codes.ts";

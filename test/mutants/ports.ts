@@ -57,4 +57,15 @@ export const PORT_MUTANTS: readonly Mutant[] = [
     ],
     tests: starts,
   },
+  {
+    name: "open ports: an attached server admits every caller",
+    edits: [
+      {
+        file: "src/server/server.ts",
+        find: "findCallerRefusal(call.caller)",
+        replace: "undefined",
+      },
+    ],
+    tests: ["test/process/server/access/callers.test.ts"],
+  },
 ];

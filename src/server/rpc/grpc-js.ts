@@ -15,15 +15,19 @@ import {
   type UnaryCall,
   type UnaryMethod,
 } from "../../lib/grpc/core/service.ts";
-import type { Status } from "../../lib/grpc/core/status.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
 import { readCertificate } from "../../lib/grpc/remote.ts";
 import { isLoopbackHost } from "../../lib/net/loopback.ts";
 import { runDetached } from "../../lib/platform/context.ts";
 
-/** @throws Error if `server` already has one of the methods. */
+/**
+ * @param findRefusal Returns why a call is not authenticated, whatever its method.
+ * @throws Error if `server` already has one of the methods.
+ */
 export function mountOnGrpcJs(
   server: Pick<Server, "addService">,
   methods: readonly UnaryMethod[],
+  findRefusal: (call: UnaryCall) => string | undefined,
 ): void {
   const definition: Record<string, ServiceDefinition[string]> = {};
   const implementation: UntypedServiceImplementation = {};
@@ -40,7 +44,12 @@ export function mountOnGrpcJs(
     implementation[method.path] = (
       call: ServerUnaryCall<Buffer, Buffer>,
       send: sendUnaryData<Buffer>,
-    ) => runDetached(() => method.handle(call.request, new GrpcJsCall(call, send)));
+    ) => {
+      const received = new GrpcJsCall(call, send);
+      const refusal = findRefusal(received);
+      if (refusal === undefined) runDetached(() => method.handle(call.request, received));
+      else received.fail(Status.UNAUTHENTICATED, refusal);
+    };
   }
   server.addService(definition, implementation);
   allowResets(server);
@@ -77,7 +86,7 @@ class GrpcJsCall implements UnaryCall {
     this.#send = send;
   }
 
-  /** Read on demand, because only a server with access rules needs it. */
+  /** Read on demand, because a server that admits everyone does not need it. */
   get caller(): Caller {
     this.#caller ??= readCaller(this.#call);
     return this.#caller;

@@ -2,6 +2,7 @@
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { type ClientHttp2Session, connect, type OutgoingHttpHeaders } from "node:http2";
+import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Server, ServerCredentials } from "@grpc/grpc-js";
@@ -84,6 +85,48 @@ test("an attached server reads the certificate from grpc-js", async () => {
   );
   expect(await take(await open(`127.0.0.1:${port}`, "elsewhere"))).toBe(Status.OK);
   expect(await take(await open(`127.0.0.1:${port}`, "renewed"))).toBe(Status.UNAUTHENTICATED);
+});
+
+/** Attaches `server` to a grpc-js server whose connections appear to come from `remoteAddress`. */
+async function attach(
+  server: OracleServer,
+  remoteAddress: string | undefined,
+  credentials = ServerCredentials.createInsecure(),
+): Promise<string> {
+  const host = new Server();
+  onTestFinished(() => host.forceShutdown());
+  server.attach(host);
+  const injector = host.createConnectionInjector(credentials);
+  const port = createServer((socket) => {
+    injector.injectConnection(
+      Object.defineProperty(socket, "remoteAddress", { value: remoteAddress }),
+    );
+  }).listen(0, "127.0.0.1");
+  onTestFinished(() => void port.close());
+  await once(port, "listening");
+  return `127.0.0.1:${(port.address() as AddressInfo).port}`;
+}
+
+test.each(["192.0.2.7", "::ffff:192.0.2.7", "2001:db8::7"])(
+  "an attached server gives no number to an unknown caller from %s",
+  async (from) => {
+    const server = await start({ listen: undefined });
+    const session = await open(await attach(server, from));
+    expect(await take(session)).toBe(Status.UNAUTHENTICATED);
+    expect(server.readings().sequences).toBe(0);
+  },
+);
+
+test.each([
+  ["127.0.0.1", {}],
+  ["::1", {}],
+  ["::ffff:127.0.0.1", {}],
+  [undefined, {}],
+  ["192.0.2.7", { allowUnauthenticatedCalls: true }],
+  ["192.0.2.7", { access: ACCESS, allowTokensWithoutTls: true }],
+])("an attached server serves a caller from %s, given %j", async (from, options) => {
+  const session = await open(await attach(await start({ listen: undefined, ...options }), from));
+  expect(await take(session, { authorization: bearer("shop") })).toBe(Status.OK);
 });
 
 test("only the server's own certificate, or one with `forward`, may name another user", async () => {

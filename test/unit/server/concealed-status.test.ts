@@ -76,6 +76,20 @@ test("the exception with which a hand-written machine has stopped its node is co
   expect(inspect(concealed, { depth: 9 })).not.toContain(SECRET);
 });
 
+test.each([
+  { log: logStatus({ problems: [`append() failed: ${SECRET}`] }) },
+  {
+    log: logStatus({ problems: [`a snapshot failed: ${SECRET}`] }),
+    lastFault: `take-over: a snapshot failed: ${SECRET}`,
+  },
+  { waitingLimits: `the driver failed: ${SECRET}` },
+  { waitingReuse: `the driver failed: ${SECRET}` },
+])("the exception of a custom log is concealed (%#)", (given) => {
+  const concealed = inspect(concealExceptions(serverReadings(given)), { depth: 9 });
+  expect(concealed).not.toContain(SECRET);
+  expect(concealed).toContain(" failed: ");
+});
+
 test("a running server without an application shows its last fault", () => {
   const readings = serverReadings({ log: logStatus(), lastFault: "epoch 3 has ended" });
   expect(concealExceptions(readings)).toEqual(readings);

@@ -3,7 +3,6 @@
  * alongside its production traffic. The implementation is in `src/cli/verify`, which is loaded lazily
  * because it imports the checkers.
  */
-
 import { type Command, Option } from "commander";
 import { OracleError } from "../lib/base/errors.ts";
 import { EXIT, ExitError, usageError } from "../lib/base/exit-codes.ts";

@@ -1,5 +1,4 @@
 /** The advice that errors, logs and status reports give about the limit on stored claims. */
-
 import type { Deployment } from "./limit-options.ts";
 import { SERVER_RANGES } from "./server-ranges.ts";
 

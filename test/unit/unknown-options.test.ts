@@ -1,5 +1,4 @@
 /** Every public function refuses an option that it does not know, and anything that is no options. */
-
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -1,5 +1,4 @@
 /** Reads the change feed from this node's replica. A consumer holds only its cursor. */
-
 import { inspect } from "node:util";
 import { CALL_OPTIONS, type CallLimits, type CallOptions } from "../../client/limits.ts";
 import { OracleError } from "../../lib/base/errors.ts";

@@ -1,5 +1,4 @@
 /** The certificates of a node's ports, which the options give either as files or as contents. */
-
 import { resolve } from "node:path";
 import { kindOf } from "../../lib/base/encoding/bytes.ts";
 import { invalidOption } from "../../lib/base/errors.ts";

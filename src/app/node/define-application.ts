@@ -1,5 +1,4 @@
 /** An application that `tsoracle serve paxos --app` runs, with the options of a server. */
-
 import { kindOf } from "../../lib/base/encoding/bytes.ts";
 import { invalidOption } from "../../lib/base/errors.ts";
 import { refuseUnknownOptions } from "../../lib/base/known-options.ts";

@@ -2,7 +2,6 @@
  * The `tsoracle admin` commands that change the membership. A command exits with `EXIT.notApplied`
  * only if none of its requests has taken effect or can still do so.
  */
-
 import { messageOf, OracleError } from "../../lib/base/errors.ts";
 import { EXIT, ExitError } from "../../lib/base/exit-codes.ts";
 import type { NodeId } from "../../lib/base/ids.ts";

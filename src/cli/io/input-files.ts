@@ -1,5 +1,4 @@
 /** Validates the files and directories that the user specifies, and reads files in chunks. */
-
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { basename } from "node:path";

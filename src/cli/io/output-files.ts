@@ -1,5 +1,4 @@
 /** Writes an export or a backup to a new file, or to standard output. */
-
 import { fdatasyncSync, fstatSync, writeFileSync } from "node:fs";
 import { isatty } from "node:tty";
 import { escapeControls } from "../../lib/base/control-codes.ts";

@@ -4,7 +4,6 @@
  * terminal, buffer without limit for a pipe, and prevent the process from exiting while a pipe is
  * full. The functions that print a line escape its control codes.
  */
-
 import { execFileSync, spawn } from "node:child_process";
 import { closeSync, constants, fstatSync, mkdtempSync, openSync, rmSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,5 +1,4 @@
 /** The options for a clock that is far ahead of the stored state, for `serve` and `cluster`. */
-
 import { Option } from "commander";
 import { SERVER_RANGES } from "../../oracle/server-ranges.ts";
 import { durationOption } from "./ranged-options.ts";

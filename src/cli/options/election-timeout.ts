@@ -1,5 +1,4 @@
 /** `--election-timeout`, which `serve paxos` and `cluster` share. */
-
 import type { Option } from "commander";
 import { resolveCoreOptions } from "../../paxos/core/model/options.ts";
 import { ELECTION_TIMEOUT_MS_RANGE } from "../../paxos/node/timeouts.ts";

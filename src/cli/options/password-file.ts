@@ -1,5 +1,4 @@
 /** Reads a password from a file, and reloads it while a server runs. */
-
 import { stat } from "node:fs/promises";
 import { decodeText } from "../../lib/base/encoding/text-file.ts";
 import { messageOf } from "../../lib/base/errors.ts";

@@ -1,5 +1,4 @@
 /** The connection options of the client commands, and the client that is built from them. */
-
 import { type Command, Option } from "commander";
 import { parseToken, requireLoopback, TOKEN_LENGTH_MAX } from "../../client/connection/token.ts";
 import type { ClientOptions, OracleClient } from "../../client/index.ts";

@@ -3,7 +3,6 @@
  * ends therefore names other claims, and a retried order gets a second number. Claims are never
  * trimmed, because that would have the same effect on every claim that has always had a line break.
  */
-
 import { usageError } from "../../lib/base/exit-codes.ts";
 import { printNote } from "../io/standard-streams.ts";
 

@@ -3,7 +3,6 @@
  * is hidden, because it exists for the container's entrypoint, which must read the file exactly as
  * the server does.
  */
-
 import { readFile } from "node:fs/promises";
 import type { Command } from "commander";
 import { hideInValue } from "../../lib/base/secrets.ts";

@@ -1,5 +1,4 @@
 /** The lines of `tables changes`, as text, JSON and CSV. */
-
 import type { Base } from "../../app/archive/files/bases.ts";
 import { escapeControls } from "../../lib/base/control-codes.ts";
 import { unreachable } from "../../lib/base/invariant.ts";

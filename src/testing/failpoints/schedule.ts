@@ -2,7 +2,6 @@
  * Failure schedules, which specify the failure to inject at each failpoint and when to inject it. A
  * schedule is a list or a string. A `FailurePlan` consults it whenever a failpoint is reached.
  */
-
 import { OracleError } from "../../lib/base/errors.ts";
 import {
   FAILPOINT_SITES,

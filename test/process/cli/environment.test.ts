@@ -1,5 +1,4 @@
 /** What the environment of a pod holds beside the options. */
-
 import { readdirSync } from "node:fs";
 import { afterAll, expect, test } from "vitest";
 import { expectUsageError } from "../../support/in-process.ts";

@@ -1,5 +1,4 @@
 /** Explains why a cluster must not continue an archive, and what the operator can do. */
-
 import { unreachable } from "../../../lib/base/invariant.ts";
 import { quotePathForShell } from "../../../lib/base/shell.ts";
 import { counted } from "../../../lib/platform/format.ts";

@@ -1,5 +1,4 @@
 /** The options of `postgresTable`. */
-
 import { invalidOption } from "../../../lib/base/errors.ts";
 import { refuseUnknownOptions } from "../../../lib/base/known-options.ts";
 import { requireMethods } from "../../../lib/base/options.ts";

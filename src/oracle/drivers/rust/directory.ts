@@ -2,7 +2,6 @@
  * Detects and reads the data directory of a single Rust tsoracle server, before and after
  * `migration.ts` has converted it.
  */
-
 import { join } from "node:path";
 import { OracleError } from "../../../lib/base/errors.ts";
 import { quoteForShell } from "../../../lib/base/shell.ts";

@@ -106,12 +106,15 @@ test("a key or count that cannot be encoded is the caller's mistake", () => {
     [{ key: "page", count: -1 }, "a whole number from 0 to 4294967295, got -1"],
     [{ key: "page", count: 0.5 }, "a whole number from 0 to 4294967295, got 0.5"],
     [{ key: "\ud800", count: 1 }, "well-formed text, got "],
-    ["page", "well-formed text, got undefined"],
+    [{ count: 1 }, "well-formed text, got undefined"],
   ]) {
     expect(() => Reflect.apply(takeBlocks, undefined, [block])).toThrow(
       `TSO_INVALID_ARGUMENT: takeBlocks({ key, count }): expected ${found}`,
     );
   }
+  expect(() => Reflect.apply(takeBlocks, undefined, ["page"])).toThrow(
+    "TSO_INVALID_ARGUMENT: takeBlocks takes an object",
+  );
 });
 
 test("a grant without a start violates an invariant, and is not read as number 0", () => {

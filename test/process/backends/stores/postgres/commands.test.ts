@@ -127,7 +127,7 @@ describe.skipIf(isMissing("postgres"))("the commands for servers on PostgreSQL",
     await database.sql("update restored.items set value = 'x' where key like '%invoices'");
     expect(await asOwner("restored", "doctor")).toMatchObject({
       code: 1,
-      stderr: expect.stringMatching(/damaged:\n.*invoices/),
+      stderr: expect.stringMatching(/damaged: .*invoices/),
     });
     expectUsageError(await asOwner("restored", "recover", "--json", "--skip", "1"), ["damaged"]);
   });

@@ -307,8 +307,7 @@ describe("closing", () => {
     "refuses a grace of %d ms, and keeps serving",
     async (graceMs) => {
       const { server, client } = await served();
-      const refused = (): unknown => server.close({ graceMs });
-      expect(refused).toThrow(
+      await expect(server.close({ graceMs })).rejects.toThrow(
         `TSO_INVALID_OPTION: graceMs ${graceMs} must be a whole number from 0 to 86400000`,
       );
       await nextTimestamp(client);

@@ -82,7 +82,7 @@ describe("startNode", () => {
     [{ oracle: { listen: NAMED }, allowUnauthenticatedCalls: "false" }, /true or false/],
     [{ oracle: { listen: NAMED, allowUnauthenticatedCalls: true } }, /move it up one level/],
     [{ id: 1, peers: "1=app-1:1", allowUnauthenticatedCalls: true }, /app-1:1 .* peerTls/],
-    [{ id: 1, peers: "1=app-1:1", peerTls: false }, /app-1:1 .* allowInsecurePeer/],
+    [{ id: 1, peers: "1=app-1:1", peerTls: false }, /peerTls takes an object/],
     [{ id: 1, peers: "1=app-1:1", allowInsecurePeer: "false" }, /true or false/],
     [{ join: { through: "127.0.0.1:1", address: "app-2:1" } }, /app-2:1 .* peerTls/],
   ])("refuses %j, and creates nothing", async (options, message) => {

@@ -89,7 +89,7 @@ export class Volume {
     return new Proxy(disk, {
       get: (_, name) => {
         if (isOver) return () => Promise.reject(new Error("the process has ended"));
-        return name === "lock" ? lock : Reflect.get(disk, name).bind(disk);
+        return name === "lock" ? lock : Reflect.get(disk, name)?.bind(disk);
       },
     });
   }

@@ -22,32 +22,17 @@ export async function checkLineBreak(
   if (presence === "present") return;
   const remedy = "save the script or file that it comes from with LF line ends";
   const isTwin = plain !== "" && (await find(plain)) === "present";
-  if (isTwin && presence === "absent") throw createTwinError(claim, plain, remedy);
+  if (isTwin && presence === "absent") {
+    throw usageError(
+      `the claim ${JSON.stringify(claim)} is new, and differs from the existing ${JSON.stringify(plain)} only by a line break: ${remedy}. Nothing was changed`,
+    );
+  }
   const other = `${isTwin ? "the existing " : ""}${JSON.stringify(plain)}`;
   printNote(
     `warning: the claim ${JSON.stringify(claim)} has a line break, so it is not ${other}. If that is a mistake, ${remedy}`,
   );
 }
 
-/**
- * Checks a claim without a line break.
- * @throws ExitError with `EXIT.usage` if the claim is new, and is in use with a carriage return
- */
-export async function checkLostLineBreak(
-  claim: string,
-  find: (claim: string) => Promise<Presence>,
-): Promise<void> {
-  const twin = `${claim}\r`;
-  if ((await find(twin)) !== "present" || (await find(claim)) !== "absent") return;
-  throw createTwinError(claim, twin, "pass the existing claim to receive its values");
-}
-
 export function endsInLineBreak(name: string): boolean {
   return /[\r\n]$/.test(name);
-}
-
-function createTwinError(claim: string, existing: string, remedy: string): Error {
-  return usageError(
-    `the claim ${JSON.stringify(claim)} is new, and differs from the existing ${JSON.stringify(existing)} only by a line break: ${remedy}. Nothing was changed`,
-  );
 }

@@ -17,7 +17,7 @@ import { ClaimPages } from "../listing/claim-pages.ts";
 import { resolvePageSize } from "../listing/page-size.ts";
 import { Throttle } from "../listing/throttle.ts";
 import type { Serving } from "../requests/serving.ts";
-import { type Answer, failed, ok, refusedBy } from "../shared/answer.ts";
+import { failed, ok, refusedBy } from "../shared/answer.ts";
 import { answerClaimSeq } from "./claim-seq.ts";
 import { strictly } from "./request.ts";
 import { unary } from "./unary.ts";
@@ -81,12 +81,11 @@ export function claimMethods(serving: Serving): readonly RuledUnaryMethod[] {
       rule: READ_KEY,
       request: claimRequests.ListClaims,
       response: ListClaimsResponse,
-      answer: async ({ key, number, claim: name, pageSize, pageToken }) => {
+      answer: async ({ key, number, pageSize, pageToken }) => {
         if (!serving.acceptsKey(key)) return refusedBy({ reason: "invalid-key" });
         const resolved = resolvePageSize(pageSize);
         if (!resolved.ok) return resolved;
         const size = resolved.value;
-        if (name !== undefined) return readClaim(serving, key, name);
         const page = await throttle.run(async () => {
           const result = await serving.readView();
           if (!result.ok) return result;
@@ -110,20 +109,4 @@ export function claimMethods(serving: Serving): readonly RuledUnaryMethod[] {
       },
     }),
   ];
-}
-
-async function readClaim(
-  serving: Serving,
-  key: string,
-  claim: string,
-): Promise<Answer<ListClaimsResponse>> {
-  const result = await serving.readView();
-  if (!result.ok) return result;
-  const { view, epoch } = result.value;
-  const found = view.claims?.claim(key, claim);
-  return ok({
-    claims: found === undefined ? [] : [{ claim, first: found.first, count: found.count }],
-    nextPageToken: "",
-    epoch: epochParts(epoch),
-  });
 }

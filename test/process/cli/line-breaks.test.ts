@@ -62,7 +62,6 @@ describe("keys and claims", () => {
     expectRefusal(await take("order-1\r"), "order-1\r", "order-1");
     expect(await take("order-2\r")).toMatchObject({ ...warned("order-2\r"), stdout: "1\n" });
     expect(await take("order-2\r")).toMatchObject({ code: 0, stdout: "1\n", stderr: "" });
-    expectRefusal(await take("order-2"), "order-2", "order-2\r");
     const ofNewKey = await run(["seq", "next", "new", "--claim", "order-1\r"]);
     expect(ofNewKey).toMatchObject(warned("order-1\r"));
   });

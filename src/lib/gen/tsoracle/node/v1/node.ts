@@ -614,8 +614,6 @@ export interface ListClaimsRequest {
   pageSize: number;
   /** Empty for the first page; otherwise the `next_page_token` of the previous page. */
   pageToken: string;
-  /** If set, only this claim is returned, and `number` and `page_token` are ignored. */
-  claim?: string | undefined;
 }
 
 export interface ListClaimsResponse {
@@ -4284,7 +4282,7 @@ export const ClaimRefusal: MessageFns<ClaimRefusal> = {
 };
 
 function createBaseListClaimsRequest(): ListClaimsRequest {
-  return { key: "", number: undefined, pageSize: 0, pageToken: "", claim: undefined };
+  return { key: "", number: undefined, pageSize: 0, pageToken: "" };
 }
 
 export const ListClaimsRequest: MessageFns<ListClaimsRequest> = {
@@ -4303,9 +4301,6 @@ export const ListClaimsRequest: MessageFns<ListClaimsRequest> = {
     }
     if (message.pageToken !== "") {
       writer.uint32(34).string(message.pageToken);
-    }
-    if (message.claim !== undefined) {
-      writer.uint32(42).string(message.claim);
     }
     return writer;
   },
@@ -4353,14 +4348,6 @@ export const ListClaimsRequest: MessageFns<ListClaimsRequest> = {
             }
 
             message.pageToken = reader.string();
-            continue;
-          }
-          case 5: {
-            if (tag !== 42) {
-              break;
-            }
-
-            message.claim = reader.string();
             continue;
           }
         }

@@ -149,13 +149,13 @@ describe.skipIf(isMissing("chromium"))("the status page", () => {
     const { members } = logStatus();
     const port = await openPort({
       ...followerReadings({
-        problems: [`it failed: ${evil}`],
+        problems: [`it reports ${evil}`],
         members: members.map((member) => ({ ...member, endpoint: evil })),
       }),
       version: evil,
     });
     await open(port.url, PHONE);
-    expect(await textOf("warnings")).toContain(`It failed: ${evil}`);
+    expect(await textOf("warnings")).toContain(`It reports ${evil}`);
     expect(await textOf("members")).toContain(evil);
     expect(await page.evaluate("document.querySelectorAll('img, script').length")).toBe(1);
     expect(await tooWide()).toEqual([]);

@@ -72,8 +72,8 @@ export class LockSocket {
       try {
         await listen(server, join(place, unfinished));
         server.unref();
-        // Whoever can enter the directory must be able to connect, or a killed process of root's would
-        // lock the service out. A connection reveals nothing. Some file systems do not support modes.
+        // Every user with access to the directory must be able to connect. Otherwise, a stale socket
+        // that root owns would lock the service out. Some file systems do not support modes.
         await chmod(join(place, unfinished), 0o666).catch(() => undefined);
         await rename(join(place, unfinished), join(place, name));
       } catch (error) {

@@ -1,5 +1,4 @@
 /** Raises the state of a backup above the values that the oracle issued after the backup. */
-import { encodeUtf8 } from "../lib/base/encoding/bytes.ts";
 import {
   EPOCH_ZERO,
   type Epoch,
@@ -7,6 +6,7 @@ import {
   epochParts,
   leadershipAfterLoss,
 } from "../lib/base/epoch.ts";
+import { IMPORT_HOLDER } from "../oracle/rules/lost-leases.ts";
 import type { Lease, OracleTables, SequenceState } from "../oracle/rules/state.ts";
 import {
   type Circumstances,
@@ -17,10 +17,10 @@ import {
 } from "./plan.ts";
 
 /**
- * The lease that holds back the safe frontier. Regular lease IDs are times, so this ID never
+ * The lease that stands for the lost ones. Regular lease IDs are times, so this ID never
  * collides with one, and a repeated import finds the same lease.
  */
-const HOLD = { id: 1, holder: encodeUtf8("tsoracle:import"), holderEpoch: 0n } as const;
+const HOLD = { id: 1, holder: IMPORT_HOLDER } as const;
 
 /**
  * Modifies `backup` so that it can be merged into `target`.
@@ -76,7 +76,9 @@ function buildHold(backup: OracleTables, target: OracleTables, plan: RestorePlan
   const lowest = backup.lease(HOLD.id)?.bound ?? backup.highWater;
   const { leaseTtlMs: ttlMs } = plan;
   const bound = Math.max(HOLD.id, lowest, target.frontier);
-  return { ...HOLD, ttlMs, bound, expiresAtMs: backup.clock + ttlMs };
+  const earlierEnd = Number(backup.lease(HOLD.id)?.holderEpoch ?? 0n);
+  const holderEpoch = BigInt(Math.max(earlierEnd, plan.mayLackLeases ? plan.leasesEnd : 0));
+  return { ...HOLD, holderEpoch, ttlMs, bound, expiresAtMs: backup.clock + ttlMs };
 }
 
 /**

@@ -4,6 +4,7 @@ import type { Mutant } from "./mutant.ts";
 const COMPETITION = ["test/sim/client/lease-competition.test.ts"] as const;
 const CASES = ["test/sim/client/exclusive-leases.test.ts"] as const;
 const NESTING = ["test/sim/client/lease-nesting.property.test.ts"] as const;
+const LOST = ["test/unit/server/lost-leases.property.test.ts"] as const;
 const SERVER = "src/server/requests/leases.ts";
 
 export const LEASE_MUTANTS: readonly Mutant[] = [
@@ -183,5 +184,23 @@ export const LEASE_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: COMPETITION,
+  },
+  {
+    name: "exclusive lease: one is granted while a lease that a restore has lost may be held",
+    breaks: ["exclusive-leases"],
+    edits: [{ file: SERVER, find: "hold ?? active ??", replace: "active ??" }],
+    tests: LOST,
+  },
+  {
+    name: "exclusive lease: a repeated import keeps the earlier end of the lost leases",
+    breaks: ["exclusive-leases"],
+    edits: [
+      {
+        file: "src/oracle/rules/import.ts",
+        find: "ours.holderEpoch > theirs.holderEpoch ?",
+        replace: "true ?",
+      },
+    ],
+    tests: LOST,
   },
 ];

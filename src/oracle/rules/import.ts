@@ -3,6 +3,7 @@ import { sameBytes } from "../../lib/base/encoding/bytes.ts";
 import { OracleError } from "../../lib/base/errors.ts";
 import type { ClaimChange } from "./claims/claim.ts";
 import { differingLimit, higherLimits } from "./limits.ts";
+import { isHold } from "./lost-leases.ts";
 import type { Lease, OracleChange, OracleTables, SequenceState } from "./state.ts";
 
 /**
@@ -171,11 +172,14 @@ function hasRenewals(a: Lease, b: Lease): boolean {
 }
 
 function laterLease(ours: Lease, theirs: Lease): Lease {
-  if (!sameBytes(ours.holder, theirs.holder) || ours.holderEpoch !== theirs.holderEpoch) {
+  const isSameEpoch = ours.holderEpoch === theirs.holderEpoch || isHold(ours.holder);
+  if (!sameBytes(ours.holder, theirs.holder) || !isSameEpoch) {
     throw incompatible(`lease ${ours.id} has a different holder in the imported state`);
   }
+  const { holderEpoch } = ours.holderEpoch > theirs.holderEpoch ? ours : theirs;
   return {
     ...ours,
+    holderEpoch,
     bound: Math.max(ours.bound, theirs.bound),
     expiresAtMs: Math.max(ours.expiresAtMs, theirs.expiresAtMs),
     supersededBy: ours.supersededBy ?? theirs.supersededBy,
@@ -185,7 +189,10 @@ function laterLease(ours: Lease, theirs: Lease): Lease {
 /** Whether two states of one lease are the same. */
 function isSameState(a: Lease, b: Lease): boolean {
   return (
-    a.bound === b.bound && a.expiresAtMs === b.expiresAtMs && a.supersededBy === b.supersededBy
+    a.holderEpoch === b.holderEpoch &&
+    a.bound === b.bound &&
+    a.expiresAtMs === b.expiresAtMs &&
+    a.supersededBy === b.supersededBy
   );
 }
 

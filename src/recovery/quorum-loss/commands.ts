@@ -1,7 +1,7 @@
 /** Builds the oracle commands that carry out a recovery plan. */
 
 import { frameCodec } from "../../envelope/frame.ts";
-import { encodeUtf8 } from "../../lib/base/encoding/bytes.ts";
+import { sameBytes } from "../../lib/base/encoding/bytes.ts";
 import { NewerFormat } from "../../lib/base/encoding/shape.ts";
 import type { Epoch } from "../../lib/base/epoch.ts";
 import { OracleError } from "../../lib/base/errors.ts";
@@ -10,8 +10,9 @@ import type { BlockRequest } from "../../oracle/rules/blocks.ts";
 import { commandCodec } from "../../oracle/rules/codec.ts";
 import type { OracleCommand } from "../../oracle/rules/command.ts";
 import { DEFAULT_LIMITS, differingLimit } from "../../oracle/rules/limits.ts";
+import { RECOVERY_HOLDER as HOLDER } from "../../oracle/rules/lost-leases.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
-import type { OracleTables } from "../../oracle/rules/state.ts";
+import type { Lease, OracleTables } from "../../oracle/rules/state.ts";
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 import type { PlannedSequence, Restored, RestorePlan } from "../plan.ts";
 
@@ -22,9 +23,6 @@ import type { PlannedSequence, Restored, RestorePlan } from "../plan.ts";
 const BLOCKS_MAX = 1_000_000;
 /** The number of blocks per command. */
 const COMMAND_BLOCKS = 1_000;
-
-/** The holder of the lease that holds the safe frontier back. */
-const HOLDER = encodeUtf8("tsoracle:recover");
 
 export class RecoveryCommands {
   readonly #tables: OracleTables;
@@ -51,8 +49,15 @@ export class RecoveryCommands {
   /** The result of `execute`. */
   get restored(): Restored {
     const { highWater } = this.#tables;
-    return { ...this.#plan, highWater, hold: this.#tables.leaseOf(HOLDER) };
+    return { ...this.#plan, highWater, hold: readHold(this.#tables) };
   }
+}
+
+/** Returns the latest hold, with the lowest bound of those that repeated recoveries have stored. */
+function readHold(tables: OracleTables): Lease | undefined {
+  const latest = tables.leaseOf(HOLDER);
+  const all = [...tables.leases()].filter(({ holder }) => sameBytes(holder, HOLDER));
+  return latest && { ...latest, bound: Math.min(...all.map(({ bound }) => bound)) };
 }
 
 function buildCommands(tables: OracleTables, plan: RestorePlan, epoch: Epoch): OracleCommand[] {
@@ -85,15 +90,17 @@ function buildCommands(tables: OracleTables, plan: RestorePlan, epoch: Epoch): O
  */
 function buildHoldCommands(
   tables: OracleTables,
-  { limits, leaseTtlMs: ttlMs }: RestorePlan,
+  { limits, leaseTtlMs: ttlMs, leasesEnd, mayLackLeases }: RestorePlan,
   epoch: Epoch,
 ): readonly OracleCommand[] {
   const { clock: now, leaseCount } = tables;
   const earlier = tables.leaseOf(HOLDER);
-  if (earlier !== undefined && earlier.expiresAtMs >= now + ttlMs) return [];
+  const { holderEpoch: earlierEnd = 0n, expiresAtMs = 0 } = earlier ?? {};
+  const end = BigInt(mayLackLeases ? leasesEnd : 0);
+  if (expiresAtMs >= now + ttlMs && earlierEnd >= end) return [];
   if (leaseCount >= limits.maxLeases || HOLDER.length > limits.maxHolderBytes) return [];
   // A superseded lease keeps holding back the frontier until it expires.
-  const holderEpoch = (earlier?.holderEpoch ?? 0n) + 1n;
+  const holderEpoch = end > earlierEnd ? end : earlierEnd + 1n;
   return [{ type: "lease-acquire", epoch, now, holder: HOLDER, holderEpoch, ttlMs }];
 }
 

@@ -9,6 +9,7 @@ import { epochFromParts } from "../../lib/base/epoch.ts";
 import { invariant } from "../../lib/base/invariant.ts";
 import type { EpochWire, RenewLeaseResponse } from "../../lib/gen/tsoracle/v1/tso.ts";
 import { CLAIM_BYTES_MAX } from "../../oracle/rules/limits.ts";
+import { describeHold, isHold } from "../../oracle/rules/lost-leases.ts";
 import { GRANT_COUNT_MAX, packTimestamp } from "../../oracle/rules/timestamp.ts";
 import {
   decimal,
@@ -353,6 +354,9 @@ async function acquireFreeLease(
   invariant(found !== undefined, "the answer to AcquireExclusiveLease has a lease");
   if (granted) return formatLease(found.id, { ...found, epoch });
   const until = new Date(Number(found.expiresAtMs)).toISOString();
+  if (isHold(found.holder)) {
+    throw new Problem("TSO_LEASE_HELD", describeHold(quote(holder), found.id, until));
+  }
   throw new Problem("TSO_LEASE_HELD", `the lease ${quote(holder)} is held until ${until}`);
 }
 

@@ -209,7 +209,7 @@ test("a second run only raises, in the same cluster, and counts --skip from the 
   expect(second).toMatchObject({
     cluster: first.cluster,
     keys: { raised: ["orders"], created: [] },
-    frontierLease: first.frontierLease,
+    frontierLease: { boundMs: first.frontierLease.boundMs },
   });
   await run("--sequences", fileOf(["orders\t7\n"]), "--skip", "25");
   expect(await next()).toEqual({

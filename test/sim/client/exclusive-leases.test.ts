@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { OracleClient } from "../../../src/client/oracle-client.ts";
 import type { HeldLease, WithLeaseOptions } from "../../../src/client/with-lease.ts";
+import { RECOVERY_HOLDER } from "../../../src/oracle/rules/lost-leases.ts";
 import { FailoverCluster } from "../../../src/testing/failover/cluster.ts";
 import { isHeld } from "../../support/client/lease-simulation.ts";
 
@@ -60,6 +61,22 @@ describe("on one server", () => {
     cluster.kill(1);
     await cluster.pass(7_900);
     expect(isHeld(second.lease)).toBe(true);
+  });
+
+  test("after a recovery, a refusal says why and until when, and a waiter waits", async () => {
+    const endMs = (await a.acquireLease("clock", { ttlMs: 20_000 })).expiresAtMs;
+    const began = cluster.now;
+    const stored = await a.acquireLease(RECOVERY_HOLDER, {
+      holderEpoch: BigInt(endMs),
+      ttlMs: 300_000,
+    });
+    const minute = new Date(endMs).toISOString().slice(0, 16);
+    await expect(hold(b, { ifHeld: "fail" })).rejects.toMatchObject({
+      code: "TSO_LEASE_HELD",
+      message: expect.stringMatching(`before ${minute}.*restore.*lease release ${stored.id}`),
+    });
+    const { startedAt } = await hold(b);
+    expect(Math.abs(startedAt - began - 20_000)).toBeLessThan(200);
   });
 
   test('"fail" and a waiter\'s deadline name the holder, and leave its lease alone', async () => {

@@ -28,10 +28,10 @@ export async function openOrWait<Opened>(
     try {
       return await open();
     } catch (error) {
-      if (!(error instanceof NoData || (logged !== undefined && mayBeUnfinished(error)))) {
-        throw error;
+      if (flags.emptyContainer === "exit") {
+        throw error instanceof NoData ? addContainerAdvice(error) : error;
       }
-      if (flags.emptyContainer === "exit") throw addContainerAdvice(error);
+      if (!mayGetData(error, logged !== undefined)) throw error;
       if (error.message !== logged) logger.warn({ event: "no-data" }, error.message);
       logged = error.message;
       monitoring?.setObstacle(`this node is waiting for data: ${error.message}`);
@@ -45,12 +45,14 @@ export async function openOrWait<Opened>(
   }
 }
 
-/** `tsoracle init` or `import` may still be writing, and would be killed with the container. */
-function mayBeUnfinished(error: unknown): error is OracleError {
-  return (
-    error instanceof OracleError &&
-    (error.code === "TSO_LOCKED" || error.code === "TSO_WRONG_FORMAT")
-  );
+/**
+ * `tsoracle init` or `import` may still be writing, and would be killed with the container. Either
+ * can take the lock before the server's first attempt.
+ */
+function mayGetData(error: unknown, hasWaited: boolean): error is OracleError {
+  if (error instanceof NoData) return true;
+  if (!(error instanceof OracleError)) return false;
+  return error.code === "TSO_LOCKED" || (hasWaited && error.code === "TSO_WRONG_FORMAT");
 }
 
 /** Returns `undefined` for a store, and for a directory whose error `open` has to report. */

@@ -198,14 +198,20 @@ describe.skipIf(isMissing("helm"))("a pod without data", () => {
     expect(existsSync(pods.pathOfClaim("data-oracle-0"))).toBe(false);
   });
 
-  test("outlasts a command that still holds the directory", async () => {
-    const container = pods.start(0, 1, "file");
-    await container.logged("no-data");
-    const place = { disk: nodeDisk, directory: pods.pathOfClaim("data-oracle-0"), remedy: "" };
-    const journal = await createJournal(place, frameOf({ opens: 0 }, []));
-    await expectReadiness(0, /^503.*TSO_LOCKED/).finally(() => journal.close());
-    await expectReadiness(0, /^200/);
-  });
+  test.each([
+    ["after", true],
+    ["before", false],
+  ])(
+    "outlasts a command that took the directory %s the pod's first attempt",
+    async (_, isAfter) => {
+      if (isAfter) await pods.start(0, 1, "file").logged("no-data");
+      const place = { disk: nodeDisk, directory: pods.volumeOf(0), remedy: "" };
+      const journal = await createJournal(place, frameOf({ opens: 0 }, []));
+      if (!isAfter) await pods.start(0, 1, "file").logged("no-data");
+      await expectReadiness(0, /^503.*TSO_LOCKED/).finally(() => journal.close());
+      await expectReadiness(0, /^200/);
+    },
+  );
 
   test("names the wrong kind of `init`, and accepts the right one afterwards", async () => {
     await pods.start(0, 1, "file").logged("no-data");

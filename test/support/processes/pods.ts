@@ -7,6 +7,7 @@ import { chmodSync, copyFileSync, readFileSync, rmSync, writeFileSync } from "no
 import { delimiter, dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { locatePem } from "../tls-fixtures.ts";
+import { until } from "../until.ts";
 import { readInitCommand, render } from "./helm.ts";
 import { reservePorts } from "./ports.ts";
 import { type Ended, Processes, type Running } from "./server-process.ts";
@@ -142,8 +143,7 @@ export class Pods {
 
   /** Starts a pod's container, as the chart configures it for these values. */
   start(pod: number, replicas: number, driver = "paxos"): Running {
-    const volume = this.#volumes.get(pod) ?? join(this.#processes.directory(), "data");
-    this.#volumes.set(pod, volume);
+    const volume = this.volumeOf(pod);
     const scratch = this.#processes.directory();
     const variables = { ...this.#variables(replicas, driver), ...this.#exampleVariables(pod) };
     const { status, args, stderr } = commandLine(scratch, {
@@ -183,23 +183,37 @@ export class Pods {
     if (code !== 0) throw new Error(`${args.join(" ")} ended with ${code}: ${stderr}`);
   }
 
+  /** The directory of a pod's data volume, which may not exist yet. */
+  volumeOf(pod: number): string {
+    const volume = this.#volumes.get(pod) ?? join(this.#processes.directory(), "data");
+    this.#volumes.set(pod, volume);
+    return volume;
+  }
+
   /** Returns the directory of a claim, such as `data-tsoracle-0` or `archive-tsoracle-0`. */
   pathOfClaim(claim: string): string {
     const pod = Number(claim.at(-1));
-    return claim.startsWith("archive-")
-      ? dirname(this.archiveOf(pod))
-      : (this.#volumes.get(pod) ?? "");
+    return claim.startsWith("archive-") ? dirname(this.archiveOf(pod)) : this.volumeOf(pod);
   }
 
   /** Kills a pod and deletes its data volume, as if its machine had been lost. */
   async loseVolume(pod: number): Promise<void> {
     await this.#containers.get(pod)?.kill();
-    rmSync(this.#volumes.get(pod) ?? "", { recursive: true });
+    rmSync(this.volumeOf(pod), { recursive: true });
   }
 
   /** What the readiness probe gets. */
   readiness(pod: number): Promise<string> {
     return this.#probe(pod, "readyz");
+  }
+
+  /** Waits for the readiness probe, and fails with the container's log if it exits first. */
+  untilReady(pod: number): Promise<true> {
+    return until(`pod ${pod} is ready`, async () => {
+      const container = this.#containers.get(pod);
+      if (container?.isOver) throw new Error(`pod ${pod} has exited:\n${container.stderr}`);
+      return (await this.readiness(pod).catch(() => "")).startsWith("200") ? true : undefined;
+    });
   }
 
   /** What the startup and liveness probes get. */

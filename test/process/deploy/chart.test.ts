@@ -2,7 +2,7 @@
 
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { parse } from "yaml";
+import { parse, parseAllDocuments } from "yaml";
 import { readInitCommand, render, renderUpgrade } from "../../support/processes/helm.ts";
 import { isMissing } from "../../support/tools.ts";
 
@@ -26,6 +26,20 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
     expect(text).toContain("podManagementPolicy: Parallel");
     expect(text).toContain("enableServiceLinks: false");
     expect(text).toContain("secretName: oracle-tls");
+  });
+
+  test.each([
+    ["a cluster", tls, 3],
+    ["a single server", single, 2],
+    ["servers on PostgreSQL", postgres, 2],
+  ])("keeps a service mesh from repeating the gRPC calls of %s", (_, values, count) => {
+    const protocols = parseAllDocuments(render(...values).text)
+      .map((document) => document.toJS())
+      .filter((object) => object?.kind === "Service")
+      .flatMap(({ spec }) => spec.ports)
+      .filter(({ targetPort }) => targetPort === "tso" || targetPort === "peer")
+      .map(({ appProtocol }) => appProtocol);
+    expect(protocols).toEqual(Array(count).fill("tcp"));
   });
 
   test("initialises the directory that extraEnv selects", () => {
@@ -164,6 +178,16 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
   ] as const)("stops no ready pod while others are down: %j", async (down, message) => {
     expect((await renderUpgrade({ pods: 3, down }, ...tls)).error).toContain(message);
   });
+
+  test.each(["missing", "unready", "terminating"] as const)(
+    "adds no nodes to a sole pod that is %s, but can correct its settings",
+    async (state) => {
+      const installed = { pods: 1, down: { 0: state } };
+      expect((await renderUpgrade(installed, ...tls)).error).toContain("oracle-0 is not ready");
+      const corrected = await renderUpgrade(installed, ...tls, "--set", "replicas=1");
+      expect(corrected.text).toContain("replicas: 1");
+    },
+  );
 
   test.each([
     ["a failed upgrade", { 2: "unready" }, "RollingUpdate"],

@@ -91,13 +91,11 @@ export function* selectPortable(changes: Iterable<OracleChange>): Iterable<Oracl
 
 /**
  * Yields the bytes of an export file for a state that arrives as snapshot chunks.
- * @param onClock receives the stored clock, which the head does not contain
  * @throws OracleError TSO_WRONG_FORMAT, before the final bytes, if the state does not match `head`.
  */
 export async function* copyBytes(
   head: ExportHead,
   chunks: AsyncIterable<Uint8Array>,
-  onClock?: (clock: number) => void,
 ): AsyncIterable<Uint8Array> {
   async function* checked(): AsyncIterable<Uint8Array> {
     const found = { highWater: 0, sequences: 0, leases: 0 };
@@ -105,7 +103,6 @@ export async function* copyBytes(
       if (change.type === "high-water") found.highWater = change.highWater;
       else if (change.type === "sequence") found.sequences += 1;
       else if (change.type === "lease") found.leases += 1;
-      else if (change.type === "clock") onClock?.(change.clock);
     });
     yield headCodec.encode(head);
     for await (const chunk of chunks) {

@@ -13,8 +13,7 @@ const PART_CHANGES = 1_000;
 const ATTEMPTS = 3;
 
 export interface Backup {
-  /** The file's head, and the stored clock of its state in ms. */
-  readonly head: ExportHead & { readonly clock: number };
+  readonly head: ExportHead;
   readonly bytes: number;
   /** The SHA-256 hash of the entire file. */
   readonly sha256: string;
@@ -45,12 +44,8 @@ export async function backUpState(
     try {
       if (head === undefined) return await writeApplicationBackup(chunks, write);
       const hash = createHash("sha256");
-      let clock = 0;
-      const file = copyBytes(head, chunks, (stored) => {
-        clock = stored;
-      });
-      const bytes = await write(hashChunks(file, hash));
-      return { head: { ...head, clock }, bytes, sha256: hash.digest("hex") };
+      const bytes = await write(hashChunks(copyBytes(head, chunks), hash));
+      return { head, bytes, sha256: hash.digest("hex") };
     } catch (error) {
       if (!(error instanceof CopyLost) || attempt === ATTEMPTS) throw error;
     }
@@ -72,9 +67,9 @@ export async function writeApplicationBackup(
     reader.finish();
   }
   const bytes = await write(hashChunks(checked(), hash));
-  const { head, tables, application } = reader.finish();
+  const { head, application } = reader.finish();
   const machines = [...(application?.machines.keys() ?? [])];
-  return { head: { ...head, clock: tables.clock }, bytes, sha256: hash.digest("hex"), machines };
+  return { head, bytes, sha256: hash.digest("hex"), machines };
 }
 
 async function* hashChunks(

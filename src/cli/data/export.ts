@@ -9,7 +9,7 @@ import {
   resolveExistingLocation,
 } from "../options/location.ts";
 import { addMachinesOption, loadMachines, type MachinesFlags } from "../options/machines.ts";
-import { describeLeftOut, describeLocation } from "./transfer-report.ts";
+import { describeLocation } from "./transfer-report.ts";
 
 const EXPORT_HELP = `
 For a cluster node, the export contains the state after the node's last log
@@ -25,7 +25,7 @@ issued. Stop all servers first. If the store is blocked after a rollback, the
 file is a backup instead.`;
 
 const MEMBER_WARNING =
-  "this is the state of one member, but `tsoracle import` treats the file as complete, and would repeat any values that the other members issued later. If the cluster is running, use `tsoracle backup` instead. Otherwise, export the member with the newest log (see --help), or import with --sequences or --skip";
+  "this is the state of one member, and the others may have issued later values: export the member with the newest log (see --help), or use `tsoracle backup` if the cluster is running";
 
 interface ExportFlags extends LocationFlags, MachinesFlags {
   readonly json?: boolean;
@@ -56,11 +56,12 @@ export function addExport(program: Command): void {
         instances: await loadMachines(flags),
         reporter: stderrReporter,
       });
-      // A state that may lack values must not become importable as if it were complete.
+      // A state that may lack values must not become importable as if it were complete. A date in
+      // the future would hide the lead of its clock.
       const chunks =
         loss === undefined
           ? exportBytes(tables, Date.now())
-          : exportBytes(tables, tables.clock, {});
+          : exportBytes(tables, Math.min(tables.clock, Date.now()), {});
       const bytes = await writeOutput(file, chunks);
       const { highWater, sequenceCount: sequences, leaseCount: leases } = tables;
       const through = stopped && { through: stopped.through, undecided: stopped.undecided };
@@ -69,7 +70,9 @@ export function addExport(program: Command): void {
       const lines = [
         `exported ${describeLocation(location)} to ${outputName(file)}: ${describeContents(tables)}, ${bytes} bytes`,
         ...(stopped === undefined ? [] : [`the state ${describePosition(stopped)}`]),
-        ...describeLeftOut(leftOut),
+        ...(leftOut.length === 0
+          ? []
+          : [`warning: the file contains only the oracle, and leaves out ${leftOut.join(", ")}`]),
         ...(loss === undefined
           ? []
           : [

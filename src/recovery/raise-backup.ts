@@ -40,7 +40,9 @@ export function raiseBackup(
   for (const [key, stored] of target.sequences()) {
     sequences.set(key, laterSequence(original.get(key), stored));
   }
-  const plan = planRestore({ ...circumstances, tables: backup, sequences, original }, since, nowMs);
+  const served = target.lease(HOLD.id) === undefined ? new Map(target.sequences()) : undefined;
+  const state = { ...circumstances, tables: backup, sequences, original, served };
+  const plan = planRestore(state, since, nowMs);
   const hold = buildHold(backup, target, plan);
 
   for (const [key, merged] of sequences) backup.change({ type: "sequence", key, ...merged });

@@ -158,10 +158,8 @@ test.skipIf(isMissing("postgres"))("a monitored node recovers from its snapshot"
   const node = await start(1, monitored, "--init");
   expect(await request(1, "/invoices/order-1")).toBe("1");
   expect(await project.command("status --endpoints 127.0.0.1:7001")).toContain("publisher");
-  expect(await project.command("backup oracle.backup --endpoints 127.0.0.1:7001")).toMatch(
-    /leaves out ledger\n.*log\.backup\(\)/,
-  );
   for (const [command, advice] of [
+    ["backup oracle.backup", "log.backup()"],
     ["call ledger issue 1", "embedMachines"],
     ["tables list", "app.read()"],
     ["admin members", "log.lead()"],

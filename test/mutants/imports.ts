@@ -4,6 +4,8 @@ import type { Mutant } from "./mutant.ts";
 const FILE = "src/oracle/drivers/file.ts";
 const UNFORMED = "src/paxos/storage/offline/unformed-directory.ts";
 const RESERVATION = "src/recovery/reservation.ts";
+const LIST = "src/recovery/incomplete-list.ts";
+const lists = ["test/unit/recovery/incomplete-list.test.ts"] as const;
 const tests = ["test/sim/recovery/interrupted-import.test.ts"] as const;
 
 export const IMPORT_MUTANTS: readonly Mutant[] = [
@@ -103,5 +105,45 @@ export const IMPORT_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests,
+  },
+  {
+    name: "restore: a list may omit a used sequence",
+    edits: [
+      { file: LIST, find: "if (isUsed || resumesImmediately)", replace: "if (resumesImmediately)" },
+    ],
+    tests: lists,
+  },
+  {
+    name: "restore: a list may be below the stored values",
+    edits: [
+      { file: LIST, find: "omitted.length + low.length === 0", replace: "omitted.length === 0" },
+    ],
+    tests: lists,
+  },
+  {
+    name: "restore: the target's values are not evidence",
+    edits: [{ file: LIST, find: ", served?.get(key)]", replace: "]" }],
+    tests: lists,
+  },
+  {
+    name: "restore: an earlier margin is taken as evidence",
+    edits: [{ file: LIST, find: ", served?.get(key)]", replace: ", sequences.get(key)]" }],
+    tests: lists,
+  },
+  {
+    name: "restore: the clock's lead is ignored",
+    edits: [{ file: "src/recovery/plan.ts", find: "clockLead?.reachedMs ?? 0,", replace: "" }],
+    tests: ["test/unit/recovery/clock-lead.test.ts"],
+  },
+  {
+    name: "import: an export is assumed to be final",
+    edits: [
+      {
+        file: "src/recovery/import.ts",
+        find: "since?.nothingIsMissing !== true",
+        replace: "false",
+      },
+    ],
+    tests: ["test/unit/cli/import-export.test.ts"],
   },
 ];

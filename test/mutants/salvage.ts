@@ -292,15 +292,4 @@ export const SALVAGE_MUTANTS: readonly Mutant[] = [
     ],
     tests: WARNINGS,
   },
-  {
-    name: "a restore takes an earlier margin as disproof",
-    edits: [
-      {
-        file: "src/recovery/plan.ts",
-        find: "{ original, issued }: OutdatedState",
-        replace: "{ sequences: original, issued }: OutdatedState",
-      },
-    ],
-    tests: WARNINGS,
-  },
 ];

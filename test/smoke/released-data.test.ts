@@ -27,6 +27,7 @@ import { importState } from "../../src/recovery/import.ts";
 import { readStopped } from "../../src/recovery/state/location.ts";
 import { OracleServer, type OracleServerOptions } from "../../src/server/index.ts";
 import { unpack } from "../support/disk/unpack.ts";
+import { grantedSince } from "../support/granted-since.ts";
 import { ledger, readInvoices } from "../support/host-log/defined-ledger.ts";
 
 const FIXTURES = fileURLToPath(new URL("../fixtures/released/", import.meta.url));
@@ -80,6 +81,8 @@ async function expectContinues(
   }
 }
 
+const COMPLETE = grantedSince({ nothingIsMissing: true });
+
 test("reads the directory of a single server", async () => {
   const driver = await fileDriver({ directory: unpacked("single"), create: false });
   cleanups.push(() => driver.close());
@@ -99,7 +102,7 @@ test("reads the directory of a single server that has claims", async () => {
 
 test("reads an exported state", async () => {
   const directory = join(emptyDirectory(), "new");
-  await importState({ directory }, await openImport(join(RELEASED, "oracle.export")));
+  await importState({ directory }, await openImport(join(RELEASED, "oracle.export")), COMPLETE);
   const driver = await fileDriver({ directory, create: false });
   cleanups.push(() => driver.close());
   await expectContinues([await endpointOf(driver)], LAST_TIMESTAMP.single);
@@ -161,7 +164,7 @@ test("moves the state of one node of a cluster to a single server", async () => 
   await writeOutput(exported, exportBytes(tables, Date.now()));
   expect(stopped).toMatchObject({ through: 11, undecided: 0 });
   const directory = join(emptyDirectory(), "new");
-  await importState({ directory }, await openImport(exported));
+  await importState({ directory }, await openImport(exported), COMPLETE);
   const driver = await fileDriver({ directory, create: false });
   cleanups.push(() => driver.close());
   await expectContinues([await endpointOf(driver)], LAST_TIMESTAMP.cluster);

@@ -75,7 +75,7 @@ function restore(options: object = {}) {
     file: at("backup"),
     archive: at("archive"),
     directory: at("new"),
-    sequences: {},
+    skip: 0,
     ...options,
   });
 }

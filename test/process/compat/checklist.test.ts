@@ -28,7 +28,7 @@ test("a single server with --require-data upgrades, and rolls back after an impo
   const file = join(processes.directory(), "export");
   const imported = join(processes.directory(), "imported");
   await processes.run(["export", file, "--data-dir", directory]);
-  await processes.run(["import", file, "--data-dir", imported]);
+  await processes.run(["import", file, "--nothing-is-missing", "--data-dir", imported]);
   expect(await serve(imported, PREVIOUS)).toBe(2n);
 });
 

@@ -1,5 +1,5 @@
-/** Follows the advice of `backup`, `import` and `recover` about a stored clock that is ahead. */
-import { existsSync, rmSync } from "node:fs";
+/** `import` and `recover` allow for a stored clock that is ahead. */
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { startNode } from "../../../src/app/index.ts";
@@ -77,50 +77,40 @@ async function serve(kind: Kind, directory: string, work?: (address: string) => 
   }
 }
 
-/** Runs a command, and returns its warning about the clock. */
-async function run(args: readonly string[], code = 0): Promise<string | undefined> {
-  const ended = await runInProcess(args);
-  expect(ended.code, ended.stderr).toBe(code);
-  return /^warning: the stored clock.*/m.exec(ended.stdout)?.[0];
+async function run(...args: readonly string[]): Promise<void> {
+  const { code, stderr } = await runInProcess(args);
+  expect(code, stderr).toBe(0);
 }
 
-function readFlag(warning: string | undefined): readonly string[] {
-  expect(warning).toMatch(/--above \d+/);
-  return warning?.match(/--above \d+/)?.[0].split(" ") ?? [];
-}
-
-test.each(["server", "application"] as const)("the backup of the %s", async (kind) => {
+test.each([
+  ["backup", "server"],
+  ["backup", "application"],
+  ["export", "server"],
+] as const)("the %s of the %s", async (command, kind) => {
   const root = processes.directory();
-  const file = join(root, "backup");
+  const file = join(root, "file");
   offsetMs = LEAD_MS;
   await serve(kind, join(root, "old"), async (address) => {
-    expect(await run(["backup", `${file}.first`, "--endpoints", address])).toBeUndefined();
     offsetMs = 0;
-    await run(["lease", "acquire", "worker", "--ttl", "60s", "--endpoints", address]);
-    expect(await run(["backup", file, "--endpoints", address])).toContain("--above");
+    await run("lease", "acquire", "worker", "--ttl", "60s", "--endpoints", address);
+    if (command === "backup") await run("backup", file, "--endpoints", address);
   });
+  const stoppedMs = Date.now();
+  if (command === "export") await run("export", file, "--data-dir", join(root, "old"));
   offsetMs = 6 * HOUR_MS;
-  const reachedMs = Date.now() + LEAD_MS + LEASE_MS;
 
   const directory = join(root, "new");
-  const restore = ["import", file, "--data-dir", directory, "--skip", "10"];
-  const warning = await run(restore);
-  if (warning?.includes("delete the new directory")) rmSync(directory, { recursive: true });
-  expect(await run([...restore, ...readFlag(warning)])).toBeUndefined();
-  expect(await serve(kind, directory)).toBeGreaterThan(reachedMs);
+  await run("import", file, "--data-dir", directory, "--skip", "10");
+  expect(await serve(kind, directory)).toBeGreaterThan(stoppedMs + offsetMs + LEAD_MS + LEASE_MS);
 });
 
-test.each(["preview", "report"])("the %s of recover", async (source) => {
+test("the disk of a cluster's node", async () => {
   const directory = join(processes.directory(), "node");
-  const preview = ["recover", "--data-dir", directory];
-  const recover = [...preview, "--skip", "10"];
   offsetMs = LEAD_MS;
   await serve("cluster", directory);
-  expect(await run(preview, 2)).toBeUndefined();
   offsetMs = 0;
   const reachedMs = Date.now() + LEAD_MS + LEASE_MS;
 
-  const warning = await (source === "preview" ? run(preview, 2) : run(recover));
-  expect(await run([...recover, ...readFlag(warning)])).toBeUndefined();
+  await run("recover", "--data-dir", directory, "--skip", "10");
   expect(await serve("cluster", directory)).toBeGreaterThan(reachedMs);
 });

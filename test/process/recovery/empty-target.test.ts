@@ -98,7 +98,7 @@ describe("the directory of a node that has waited", () => {
       const { code, stderr } = await run(...command, ...at);
       expect([code === 0, stderr]).toEqual([false, expect.stringContaining("has no data")]);
     }
-    expect(await run("import", EXPORT, ...at)).toMatchObject({ code: 0 });
+    expect(await run("import", EXPORT, "--nothing-is-missing", ...at)).toMatchObject({ code: 0 });
     await expectToContinue(directory);
   });
 
@@ -106,7 +106,7 @@ describe("the directory of a node that has waited", () => {
     const { directory, kill, alone } = await startWaiting();
     await kill();
     const from = processes.directory();
-    await run("import", EXPORT, "--data-dir", from);
+    await run("import", EXPORT, "--nothing-is-missing", "--data-dir", from);
     const moved = processes.start([...alone, "--move-from", from]);
     await moved.leading();
     await moved.stop();
@@ -125,13 +125,17 @@ describe("a backup that ends early", () => {
     const cwd = processes.directory();
     const directory = join(cwd, "tsoracle-data");
     await run("init", "--data-dir", directory);
-    expect(await run("import", truncate(EXPORT), "--data-dir", directory)).toMatchObject({
+    expect(
+      await run("import", truncate(EXPORT), "--nothing-is-missing", "--data-dir", directory),
+    ).toMatchObject({
       code: 1,
     });
     for (const args of [LISTEN, [...LISTEN, "--init"], ["init"]]) {
       expect(await processes.run(args, { cwd })).toMatchObject(INCOMPLETE);
     }
-    expect(await run("import", EXPORT, "--data-dir", directory)).toMatchObject({ code: 0 });
+    expect(
+      await run("import", EXPORT, "--nothing-is-missing", "--data-dir", directory),
+    ).toMatchObject({ code: 0 });
     await expectToContinue(directory);
   });
 

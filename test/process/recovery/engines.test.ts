@@ -174,7 +174,7 @@ describe.skipIf(await isRocksdbMissing())("with RocksDB installed", () => {
     await old.machines.ledger.issue("a");
     await old.backup(file);
     await old.close();
-    const restore = { file, directory, sequences: {} };
+    const restore = { file, directory, skip: 0 };
     const withStorage = { ...restore, storage };
     await expect(restoreBackup(withStorage)).rejects.toThrow('storage: "wal"');
     await restoreBackup(restore);

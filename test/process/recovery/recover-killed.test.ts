@@ -97,6 +97,6 @@ test("an export of the survivor has the numbers of its undecided entry", async (
   const file = join(root, "oracle.export");
   const imported = join(root, "imported");
   await processes.run(["export", "--data-dir", join(root, "wal"), file]);
-  await processes.run(["import", file, "--data-dir", imported]);
+  await processes.run(["import", file, "--nothing-is-missing", "--data-dir", imported]);
   expect(await sequences(imported)).toBe("orders\t0\t5\n");
 });

@@ -158,7 +158,9 @@ test("a drill stops nobody at a member's address, and becomes production only wi
   await expect(restore("a", { skip: 10 })).rejects.toThrow("backup of a drill");
   await expect(restore("a", { drill: "yes" })).rejects.toThrow("true or false");
   expect((await restore("a", { drill: true })).report.at(-1)).toContain("drill");
-  expect((await restore("b", { sequences: {} })).report.at(-1)).not.toContain("drill");
+  expect(
+    (await restore("b", { sequences: {}, allowUnlistedKeys: true })).report.at(-1),
+  ).not.toContain("drill");
 });
 
 test("only an application can be marked as a drill", async () => {

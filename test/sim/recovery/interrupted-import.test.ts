@@ -39,6 +39,7 @@ const segmentBytes = 4096;
 const NOW_MS = 1_800_000_000_000;
 const NEXT = 501n;
 const CLUSTER = "0123456789abcdef0123456789abcdef";
+const COMPLETE = grantedSince({ nothingIsMissing: true });
 const SINCE = { skip: 0, leaseTtlCeiling: 1_000, windowAhead: 400 };
 
 function createState(next = NEXT): OracleTables {
@@ -75,7 +76,7 @@ const TARGETS = {
 /** @param onRead called when the command begins to read its source */
 type Command = (disk: FaultyDisk, onRead?: () => void) => Promise<unknown>;
 
-function importFrom(disk: FaultyDisk, read: ImportSource["read"], since?: typeof SINCE) {
+function importFrom(disk: FaultyDisk, read: ImportSource["read"], since = COMPLETE) {
   const target = { directory, simulated: { disk, nowMs: NOW_MS } };
   return importState(target, { name: "the file", path: undefined, read }, since);
 }

@@ -101,7 +101,7 @@ describe("a retired machine", () => {
     const second = await startNode({ directory, machines: { shop }, ...RETIRED });
     await second.backup(file);
     await second.close();
-    await restoreBackup({ file, directory: join(root, "restored"), sequences: {} });
+    await restoreBackup({ file, directory: join(root, "restored"), skip: 0 });
     await using node = await startNode({ directory: join(root, "restored"), machines: both });
     expect(await node.read(({ trial }) => trial.orders.get("a"))).toEqual({ number: 1n });
     expect(await node.machines.shop.buy("b")).toBe(2n);

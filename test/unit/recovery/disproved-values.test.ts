@@ -1,4 +1,4 @@
-/** The warning about a listed value that the restored state has already passed. */
+/** The warning about a listed value that the state has passed, once the operator accepts it. */
 import { expect, test } from "vitest";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { type GrantedSince, planRestore, type Restored } from "../../../src/recovery/plan.ts";
@@ -7,7 +7,7 @@ import { buildRestoreReport } from "../../../src/recovery/report.ts";
 import { grantedSince } from "../../support/granted-since.ts";
 
 const NOW = Date.UTC(2026, 0, 1);
-const LOW = grantedSince({ list: { invoices: 11n } });
+const LOW = grantedSince({ list: { invoices: 11n }, allowUnlistedKeys: true });
 
 function createTables(next = 4716n, keys: readonly string[] = ["invoices"]): OracleTables {
   const tables = new OracleTables();
@@ -15,8 +15,8 @@ function createTables(next = 4716n, keys: readonly string[] = ["invoices"]): Ora
   return tables;
 }
 
-function restore(since: GrantedSince, target = new OracleTables()): Restored {
-  return raiseBackup(createTables(), target, since, NOW);
+function restore(since: GrantedSince): Restored {
+  return raiseBackup(createTables(), new OracleTables(), since, NOW);
 }
 
 function listWarnings(restored: Restored): readonly string[] {
@@ -33,14 +33,9 @@ test("the text and the JSON of a report name the key and both values", () => {
 test.each([
   ["an exact list", grantedSince({ list: { invoices: 4716n } }), 0],
   ["a positive skip", grantedSince({ list: { invoices: 11n }, skip: 100 }), 0],
-  ["a skip of 0", grantedSince({ list: { invoices: 11n }, skip: 0 }), 1],
+  ["a skip of 0", grantedSince({ list: { invoices: 11n }, skip: 0, allowUnlistedKeys: true }), 1],
 ])("%s gives the right number of warnings", (_, since, count) => {
   expect(listWarnings(restore(since))).toHaveLength(count);
-});
-
-test("the margin of an earlier import disproves nothing", () => {
-  const since = grantedSince({ list: { invoices: 4720n } });
-  expect(listWarnings(restore(since, createTables(5_000n)))).toEqual([]);
 });
 
 test("the numbers in an archive disprove a value too", () => {
@@ -57,7 +52,10 @@ test.each([
   [25, 11],
 ])("%i low values take %i lines", (count, lines) => {
   const keys = Array.from({ length: count }, (_, index) => `series-${index}`);
-  const since = grantedSince({ list: Object.fromEntries(keys.map((key) => [key, 1n])) });
+  const since = grantedSince({
+    list: Object.fromEntries(keys.map((key) => [key, 1n])),
+    allowUnlistedKeys: true,
+  });
   const warnings = listWarnings(
     raiseBackup(createTables(9n, keys), new OracleTables(), since, NOW),
   );

@@ -63,11 +63,16 @@ property(
 );
 
 property(
-  "a target that resumes immediately refuses a list that leaves a stored sequence unprotected",
-  fc.property(anyCase, anyNextValues, (drawn, sequences) => {
+  "a list is refused if, and only if, the disk or an archive shows it to be incomplete",
+  fc.property(anyCase, anyNextValues, fc.boolean(), (drawn, sequences, resumesImmediately) => {
     const { state, since } = prepare({ ...drawn, options: { ...drawn.options, sequences } });
-    const plan = () => planRestore({ ...state, resumesImmediately: true }, since, NOW_MS);
-    const isComplete = Object.keys(drawn.stored.next).every((key) => key in sequences);
+    const plan = () =>
+      planRestore({ ...state, resumesImmediately }, { ...since, allowUnlistedKeys: false }, NOW_MS);
+    const known = [drawn.stored, ...drawn.archives].flatMap(({ next }) => Object.entries(next));
+    const isCurrent = known.every(([key, next]) => (sequences[key] ?? 0n) >= next);
+    // Nobody can review a result that resumes immediately, so unused sequences count too.
+    const hasEveryKey = Object.keys(drawn.stored.next).every((key) => key in sequences);
+    const isComplete = isCurrent && (hasEveryKey || !resumesImmediately);
     if (isComplete || (drawn.options.skip ?? 0) > 0) plan();
     else expect(plan).toThrow("--allow-unlisted-keys");
   }),
@@ -117,7 +122,7 @@ function prepare({ stored, leaseTtlMs: ttlMs, maxCount, archives, aboveMs, optio
     aboveMs === undefined ? undefined : packTimestamp({ physicalMs: aboveMs, logical: 3 });
   return {
     state: { tables, sequences, original: sequences, issued },
-    since: resolveLostGrants({ ...options, above }),
+    since: resolveLostGrants({ ...options, above, allowUnlistedKeys: true }),
   };
 }
 

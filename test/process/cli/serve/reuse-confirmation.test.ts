@@ -47,8 +47,8 @@ for (const kind of ["postgres", "etcd"] as const) {
     await expectCommands(
       ["doctor", ...store],
       ["export", file, ...store],
-      ["import", file, ...store],
-      ["import", file, "--data-dir", processes.directory()],
+      ["import", file, "--nothing-is-missing", ...store],
+      ["import", file, "--nothing-is-missing", "--data-dir", processes.directory()],
     );
 
     const lowering = processes.start([...serve, endpoint]);

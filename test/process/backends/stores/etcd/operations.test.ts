@@ -171,10 +171,16 @@ describe.skipIf(isMissing("etcd"))("the commands for servers on etcd", () => {
     const saved = await onEtcd("export", exported);
     expect(saved).toMatchObject({ code: 0, stdout: expect.stringContaining("1 sequence") });
     const directory = join(processes.directory(), "single");
-    const single = await processes.run(["import", exported, "--data-dir", directory]);
+    const single = await processes.run([
+      "import",
+      exported,
+      "--nothing-is-missing",
+      "--data-dir",
+      directory,
+    ]);
     expect(single).toMatchObject({ code: 0 });
 
-    const elsewhere = ["import", exported, "--etcd-prefix", "/other/"];
+    const elsewhere = ["import", exported, "--nothing-is-missing", "--etcd-prefix", "/other/"];
     expect(await onEtcd(...elsewhere)).toMatchObject({
       code: 0,
       stdout: expect.stringContaining("1 sequence and 0 leases were added or raised"),
@@ -185,7 +191,7 @@ describe.skipIf(isMissing("etcd"))("the commands for servers on etcd", () => {
 
     await startAll();
     expect(await granted("invoices")).toBe(next);
-    expect(await onEtcd("import", exported)).toMatchObject({
+    expect(await onEtcd("import", exported, "--nothing-is-missing")).toMatchObject({
       code: 1,
       stderr: expect.stringContaining("Nothing was changed"),
     });

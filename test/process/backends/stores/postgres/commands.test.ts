@@ -164,16 +164,20 @@ describe.skipIf(isMissing("postgres"))("the commands for servers on PostgreSQL",
     const exported = join(directory, "export");
     succeeded(await onStore("export", exported));
     expect(
-      JSON.parse(succeeded(await asOwner("moved", "import", exported, "--json"))),
+      JSON.parse(
+        succeeded(await asOwner("moved", "import", exported, "--nothing-is-missing", "--json")),
+      ),
     ).toMatchObject({ schema: "moved", sequences: expect.any(Number) });
-    expect(succeeded(await asOwner("moved", "import", exported))).toContain("nothing was changed");
+    expect(succeeded(await asOwner("moved", "import", exported, "--nothing-is-missing"))).toContain(
+      "nothing was changed",
+    );
     const flags = ["--postgres-url", database.url, "--postgres-schema", "moved"];
     endpoints = await (await serve(flags)).leading();
     expect(await onServers("seq", "next", "invoices", "-n", "5", "--claim", "order-1")).toMatch(
       /^0\n/,
     );
     expect(await onServers("seq", "next", "invoices")).toBe("6\n");
-    expect(await asOwner("moved", "import", exported)).toMatchObject({
+    expect(await asOwner("moved", "import", exported, "--nothing-is-missing")).toMatchObject({
       code: 1,
       stderr: expect.stringContaining("Nothing was changed"),
     });

@@ -215,4 +215,37 @@ export const LOG_MUTANTS: readonly Mutant[] = [
     ],
     tests: postgres,
   },
+  {
+    name: "a PostgreSQL trim deletes the record of the timeline",
+    edits: [
+      {
+        file: "src/backends/logs/postgres/log.ts",
+        find: "`position >= 0 AND position <",
+        replace: "`position <",
+      },
+    ],
+    tests: servers,
+  },
+  {
+    name: "an append to PostgreSQL accepts a new timeline",
+    edits: [
+      {
+        file: "src/backends/logs/postgres/timeline.ts",
+        find: "if (recorded !== undefined && hasForked(recorded, current)) return;",
+        replace: "",
+      },
+    ],
+    tests: servers,
+  },
+  {
+    name: "a start on PostgreSQL ignores a failover after its first check",
+    edits: [
+      {
+        file: "src/backends/host-log/node.ts",
+        find: "were lost.\n    if (checkBackend !== undefined) await checkBackend();",
+        replace: "were lost.",
+      },
+    ],
+    tests: servers,
+  },
 ];

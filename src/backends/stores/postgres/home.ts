@@ -3,17 +3,9 @@
  * promoted, after a point-in-time recovery, and when a dump is restored. Any of these may have lost
  * commits, so a server may take over only in the home in which the state was last written.
  */
+import { SERVER_PARTS, WITHHELD } from "../../../lib/platform/pg-server.ts";
 import { PostgresError } from "./failures.ts";
 import { quote } from "./literals.ts";
-
-export const SERVER_PARTS = {
-  cluster: "(pg_control_system()).system_identifier",
-  // `pg_control_checkpoint()` still has the old timeline just after a promotion.
-  timeline: "left(pg_walfile_name(pg_current_wal_lsn()), 8)",
-};
-
-/** The errors of a function that a managed service has restricted, disabled or removed. */
-const WITHHELD: ReadonlySet<string | undefined> = new Set(["42501", "0A000", "42883", "55000"]);
 
 export function isWithheld(error: unknown): error is PostgresError {
   return error instanceof PostgresError && WITHHELD.has(error.code);

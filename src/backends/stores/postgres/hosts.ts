@@ -1,7 +1,8 @@
 /** Decides whether a host that has accepted a connection may be used. */
+import { SERVER_PARTS } from "../../../lib/platform/pg-server.ts";
 import type { StoreConnection } from "./connection.ts";
 import { SUBSCRIBED } from "./guard.ts";
-import { isWithheld, SERVER_PARTS } from "./home.ts";
+import { isWithheld } from "./home.ts";
 import type { Host, Target } from "./target.ts";
 
 type Role = "writable" | "read-only" | "replica" | "subscriber";

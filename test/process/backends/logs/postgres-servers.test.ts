@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vit
 import { embedMachines } from "../../../../src/app/index.ts";
 import { encodeMarker } from "../../../../src/backends/host-log/record.ts";
 import { createPostgresLog } from "../../../../src/backends/logs/postgres/index.ts";
-import { openHostLog } from "../../../../src/index.ts";
+import { type LogBackend, openHostLog, recoverHostLog } from "../../../../src/index.ts";
 import { silentLogger } from "../../../../src/lib/base/logger.ts";
 import { ledger, readInvoices } from "../../../support/host-log/defined-ledger.ts";
 import { readFile } from "../../../support/manual.ts";
@@ -16,6 +16,8 @@ import { PostgresServer } from "../../../support/postgres/postgres-server.ts";
 import { nightlyOnly } from "../../../support/seeds.ts";
 import { isMissing } from "../../../support/tools.ts";
 import { FaultProxy } from "../../../support/wire/fault-proxy.ts";
+
+const FORKED = /TSO_STORAGE.*from 00000001 to 00000002/;
 
 /** Returns the SQL of the guide's steps, in order. */
 function readMoveSteps(): string[] {
@@ -28,16 +30,25 @@ function readMoveSteps(): string[] {
   return steps;
 }
 
-async function openBackend(connection: string) {
+async function openBackend(connection: string, snapshots = "snapshots") {
   // A pooled connection outlives every wait of a test, unless the backend discards it.
-  const backend = await createPostgresLog({ connection, deletesEntries: true, timeoutMs: 60_000 });
+  const backend = await createPostgresLog({
+    connection,
+    snapshots,
+    deletesEntries: true,
+    timeoutMs: 60_000,
+  });
   onTestFinished(() => backend.close());
   return backend;
 }
 
 async function startNode(connection: string, init = false) {
+  return startOn(await openBackend(connection), init);
+}
+
+async function startOn(backend: LogBackend, init = false) {
   const { machine, start } = embedMachines({ ledger });
-  const log = await openHostLog({ backend: await openBackend(connection), machine, node: 1, init });
+  const log = await openHostLog({ backend, machine, node: 1, init });
   await log.lead();
   const app = await start(log, { logger: silentLogger });
   onTestFinished(() => app.close());
@@ -59,6 +70,117 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("with two PostgreSQL servers
     await server.start();
     return server;
   }
+
+  /** Starts a node that has issued one invoice, through an address that can follow a failover. */
+  async function startBehindProxy() {
+    const old = await startServer();
+    const proxy = await FaultProxy.start(old.address);
+    onTestFinished(() => proxy.close());
+    const connection = `postgres://postgres@${proxy.address}/postgres`;
+    const node = await startNode(connection, true);
+    await node.issue("a");
+    const failOver = async (next: PostgresServer) => {
+      await old.stop();
+      await next.promote();
+      proxy.open(next.address);
+    };
+    return { old, connection, node, failOver };
+  }
+
+  /** Starts a standby that has the present state, and receives no later commit. */
+  async function startLaggingStandby(primary: PostgresServer): Promise<PostgresServer> {
+    const standby = await primary.copy({ files: { "standby.signal": "" } });
+    onTestFinished(() => standby.close());
+    await standby.start();
+    return standby;
+  }
+
+  test("a promoted replica that lacks an invoice refuses every start until a recovery", async () => {
+    const { old, connection, node, failOver } = await startBehindProxy();
+    await node.log.compact();
+    const next = await startLaggingStandby(old);
+    expect(await node.issue("b")).toBe(2n);
+    await node.app.close();
+    await failOver(next);
+
+    const readTables = () => next.sql("TABLE events UNION ALL TABLE snapshots ORDER BY 1, 2");
+    const before = await readTables();
+    const backend = await openBackend(connection);
+    await expect(startOn({ ...backend })).rejects.toThrow(FORKED);
+    expect(await readTables()).toEqual(before);
+    await backend.append(encodeMarker("bookmark", "writer"));
+    await expect(startOn(backend)).rejects.toThrow(FORKED);
+
+    await next.sql("CREATE TABLE snapshots_2 (LIKE snapshots INCLUDING ALL)");
+    const recovered = await openBackend(connection, "snapshots_2");
+    const { machine, oracle } = embedMachines({ ledger });
+    const snapshot = (await backend.loadSnapshot()) ?? expect.fail();
+    const sequences = { invoices: 3n };
+    await recoverHostLog({ backend: recovered, machine, oracle, snapshot, sequences });
+    expect(await (await startOn(recovered)).issue("c")).toBe(3n);
+  });
+
+  test("a log of 0.11.0 is guarded from its first start, also against a failover during one", async () => {
+    const { old, connection, node, failOver } = await startBehindProxy();
+    await node.app.close();
+    await old.sql("DELETE FROM snapshots WHERE position < 0");
+    await (await startNode(connection)).app.close();
+    const next = await startLaggingStandby(old);
+    const backend = await openBackend(connection);
+    let failingOver: Promise<void> | undefined;
+    const loadSnapshot = async () => {
+      const snapshot = await backend.loadSnapshot();
+      failingOver ??= failOver(next);
+      return failingOver.then(() => snapshot);
+    };
+    await expect(startOn({ ...backend, loadSnapshot })).rejects.toThrow(FORKED);
+  });
+
+  test.each(["compact()", "the refusal's SQL"])(
+    "after a switchover to an asynchronous replica, %s allows starts",
+    async (remedy) => {
+      const { old, connection, node, failOver } = await startBehindProxy();
+      if (remedy !== "compact()") await node.app.close();
+      const next = await old.replica();
+      onTestFinished(() => next.close());
+      await next.catchUp(old);
+      await failOver(next);
+      const refusal = await startNode(connection).catch(String);
+      expect(refusal).toMatch(FORKED);
+      if (remedy === "compact()") {
+        await expect.poll(() => readInvoices(node.app)).toEqual(["1 a"]);
+        await node.log.compact();
+      } else {
+        await next.sql(/DELETE .*/.exec(String(refusal))?.[0] ?? expect.fail());
+      }
+      expect(await (await startNode(connection)).issue("b")).toBe(2n);
+    },
+  );
+
+  test("a synchronous standby that was added under a running node can be promoted", async () => {
+    const { old, connection, node, failOver } = await startBehindProxy();
+    const next = await old.replica({ isSynchronous: true });
+    onTestFinished(() => next.close());
+    await node.issue("b");
+    await expect.poll(() => next.sql("SELECT FROM snapshots WHERE position < 0")).toEqual([]);
+    await node.app.close();
+    await failOver(next);
+    expect(await (await startNode(connection)).issue("c")).toBe(3n);
+  });
+
+  test("a log continues in another cluster, and under a role that cannot read the timeline", async () => {
+    const { old, node } = await startBehindProxy();
+    await node.app.close();
+    await old.sql(`UPDATE snapshots SET bytes = '1/00000007' WHERE position < 0;
+      CREATE ROLE billing LOGIN; GRANT SELECT, INSERT, DELETE ON events, snapshots TO billing`);
+    const moved = await startNode(old.url);
+    expect(await moved.issue("b")).toBe(2n);
+    await moved.app.close();
+    await old.sql("REVOKE EXECUTE ON FUNCTION pg_control_system, pg_walfile_name FROM PUBLIC");
+    const restricted = await startNode(`postgres://billing@${old.address}/postgres`);
+    await restricted.log.compact();
+    expect(await restricted.issue("c")).toBe(3n);
+  });
 
   test.each(["logical replication", ...nightlyOnly("pg_dump")])(
     "the guide moves a log with %s",

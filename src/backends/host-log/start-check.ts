@@ -1,0 +1,21 @@
+/**
+ * Lets a backend refuse the start of a node, while it keeps serving running nodes and a recovery.
+ * The check is not part of `LogBackend`, because it is only for this package's backends.
+ */
+
+/** Rejects to refuse a start. It must change nothing. */
+type StartCheck = () => Promise<void>;
+
+/** An enumerable property survives a wrapper such as `{ ...backend, trim }`. */
+const START_CHECK = Symbol.for("tsoracle.startCheck");
+
+export function addStartCheck<Backend extends object>(
+  backend: Backend,
+  check: StartCheck,
+): Backend {
+  return Object.assign(backend, { [START_CHECK]: check });
+}
+
+export function findStartCheck(backend: object): StartCheck | undefined {
+  return Reflect.get(backend, START_CHECK);
+}

@@ -143,11 +143,11 @@ describe("two machines that share a series, and a consumer", () => {
   });
 });
 
-test("a recovery warns about a low value, and its advice keeps what was issued since", async () => {
+test("a recovery refuses a low value, and a later correction keeps what was issued since", async () => {
   using hosts = new Hosts({ isConsecutive: true });
-  const recover = (snapshot: Uint8Array, invoices: bigint) => {
+  const recover = (snapshot: Uint8Array, invoices: bigint, allowUnlistedKeys = false) => {
     const { machine, oracle } = embedMachines({ ledger, journal: new Journal() });
-    return hosts.recover({ machine, oracle, snapshot, sequences: { invoices } });
+    return hosts.recover({ machine, oracle, snapshot, sequences: { invoices }, allowUnlistedKeys });
   };
   const first = await hosts.startEmbedded({ ledger }, { init: true });
   for (const order of "ab") await first.app.machines.ledger.issue(order);
@@ -156,7 +156,8 @@ test("a recovery warns about a low value, and its advice keeps what was issued s
   hosts.log.loseAfter(0);
   await hosts.replaceStorage();
 
-  const warning = (await recover(backup, 2n)).report.find((line) => line.includes("too low"));
+  await expect(recover(backup, 2n)).rejects.toThrow(/"invoices" \(2, .* 3\).*allowUnlistedKeys/);
+  const warning = (await recover(backup, 2n, true)).report.find((line) => line.includes("too low"));
   expect(warning).toMatch(/"invoices".* 2\b.* 3\b.*recoverHostLog/);
   expect(warning).not.toMatch(/command|server/);
   const early = await hosts.startEmbedded({ ledger });

@@ -10,10 +10,14 @@ import { property } from "../../support/property.ts";
 const DAY = 86_400_000;
 const NOW = Date.UTC(2026, 0, 1);
 
-/** Plans a restore in which the next value of each stored sequence is 10. */
+/** Plans a restore in which the next value of each stored sequence is 10. Any list is accepted as complete. */
 function plan(keys: readonly string[], since: GrantedSince, tables = new OracleTables()) {
   const sequences = new Map(keys.map((key) => [key, { first: 0n, next: 10n }]));
-  return planRestore({ tables, sequences, original: sequences }, since, NOW);
+  return planRestore(
+    { tables, sequences, original: sequences },
+    { ...since, allowUnlistedKeys: true },
+    NOW,
+  );
 }
 
 const listing = (...keys: readonly string[]): GrantedSince =>

@@ -44,7 +44,8 @@ function raised(tables: OracleTables, since: GrantedSince) {
   for (const change of tables.capture()) oracle.state.change(change);
   const { clock } = tables;
   const sequences = new Map(tables.sequences());
-  const plan = planRestore({ tables, sequences, original: sequences }, since, NOW_MS);
+  const accepted = { ...since, allowUnlistedKeys: true };
+  const plan = planRestore({ tables, sequences, original: sequences }, accepted, NOW_MS);
   const commands = new RecoveryCommands(tables, plan);
   const machine = envelope({ oracle });
   for (const payload of commands.execute(EPOCH)) {

@@ -38,7 +38,7 @@ function restore(
   target = new OracleTables(),
   nowMs = NOW,
 ): OracleTables {
-  raiseBackup(backup, target, since, nowMs);
+  raiseBackup(backup, target, { ...since, allowUnlistedKeys: true }, nowMs);
   for (const change of importChanges(target, backup)) target.change(change);
   return target;
 }

@@ -359,7 +359,12 @@ test("a list that is too low lowers nothing, and the old snapshots are then refu
   using hosts = new Hosts();
   await (await issueTwo(hosts)).log.close();
   const old = hosts.backend;
-  const options = { snapshot: await hosts.replaceStorage(), sequences: { receipts: 1n } };
+  const options = {
+    snapshot: await hosts.replaceStorage(),
+    sequences: { receipts: 1n },
+    allowUnlistedKeys: true,
+  };
+  await expect(hosts.recover({ ...options, allowUnlistedKeys: false })).rejects.toThrow("too low");
   expect((await hosts.recover(options)).sequences).toEqual({ receipts: 2n });
   await expect(hosts.start({ backend: old })).rejects.toThrow("has sealed the log");
 

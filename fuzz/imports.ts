@@ -16,7 +16,7 @@ import { decodeDense, decodeLeases, decodeState } from "../src/oracle/drivers/ru
 import { convertRustState } from "../src/oracle/drivers/rust/state.ts";
 import type { OracleTables } from "../src/oracle/rules/state.ts";
 import { PHYSICAL_MS_MAX } from "../src/oracle/rules/timestamp.ts";
-import { readSequenceLines } from "../src/recovery/lists/reader.ts";
+import { readKeyLines, readSequenceLines } from "../src/recovery/lists/reader.ts";
 import { decodeReceipt } from "../src/recovery/rust/export-receipt.ts";
 import { readReceipt } from "../src/recovery/rust/takeover-receipt.ts";
 import {
@@ -109,7 +109,9 @@ await main({
     Uint8Array.of(0),
   ],
   run: async (bytes) => {
-    const list = unlessRefused(() => readSequenceLines(NAME, bytes));
+    const listed = unlessRefused(() => readKeyLines(NAME, bytes));
+    for (const { key } of listed ?? []) checkSequence(key, 0n);
+    const list = unlessRefused(() => readSequenceLines(NAME, bytes, "next"));
     for (const { key, next } of list?.sequences ?? []) checkSequence(key, next);
     const keys = list?.sequences.map(({ key }) => key) ?? [];
     deepStrictEqual([...new Set(keys)], keys, "a list has a key twice");

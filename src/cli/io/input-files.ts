@@ -113,8 +113,8 @@ export async function checkOwner(directory: string): Promise<void> {
 }
 
 /**
- * Reads a list of sequences from a file, or from standard input for `-`. Prints the detected layout
- * and warnings about suspicious lines to stderr.
+ * Reads a list of sequences from a file, or from standard input for `-`. Prints how it was read to
+ * stderr.
  * @throws ExitError with `EXIT.usage` and the line number if the list is invalid.
  */
 export async function readSequenceFile(
@@ -124,12 +124,11 @@ export async function readSequenceFile(
   const name = inputName(path);
   // Imported lazily because it loads the CSV library.
   const { readSequenceLines } = await import("../../recovery/lists/reader.ts");
-  const { sequences, layout, warnings } = readSequenceLines(
+  const { sequences, notes } = readSequenceLines(
     name,
     await readInput(path, LIST_BYTES_MAX),
     values,
   );
-  if (layout !== undefined) printNote(layout);
-  for (const warning of warnings) printNote(`warning: ${warning}`);
+  for (const note of notes) printNote(note);
   return { name, sequences };
 }

@@ -81,7 +81,7 @@ function normalizeForm(key: string): string {
 }
 
 /** Quotes a key in ASCII, which shows differences that a terminal hides. */
-function quoteInAscii(key: string): string {
+export function quoteInAscii(key: string): string {
   return JSON.stringify(key).replace(
     /[^ -~]/g,
     (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`,

@@ -5,9 +5,12 @@
 import { escapeControls, hasControls } from "../../lib/base/control-codes.ts";
 import { messageOf } from "../../lib/base/errors.ts";
 
-export interface SequenceLine {
+export interface KeyLine {
   readonly line: number;
   readonly key: string;
+}
+
+export interface SequenceLine extends KeyLine {
   readonly next: bigint;
 }
 
@@ -20,7 +23,7 @@ export interface NamedLines {
   readonly sequences: readonly SequenceLine[];
 }
 
-export const ESCAPES: Readonly<Record<string, string>> = {
+const ESCAPES: Readonly<Record<string, string>> = {
   "\t": "t",
   "\n": "n",
   "\r": "r",

@@ -166,7 +166,7 @@ test("import restores all machines, and invalid requests change nothing", async 
   await restored.close();
 
   const module = fileURLToPath(new URL("../../support/ledger-machines.ts", import.meta.url));
-  writeFileSync(path("next"), "invoices\t20\n");
+  writeFileSync(path("next"), "key,next\ninvoices,20\n");
   const correct = ["--data-dir", directory, "--machines", module, "--sequences", path("next")];
   expect((await runInProcess(["recover", ...correct])).code).toBe(0);
   expect(await (await start({ directory })).machines.ledger.issue({ order: "c" })).toBe(20n);

@@ -45,7 +45,7 @@ beforeAll(async () => {
   server = start(write("access.json", JSON.stringify(RULES)));
   address = await server.serving();
   write("keys.txt", "old\n");
-  write("firsts.txt", "listed\t7\n");
+  write("firsts.txt", "key,first\nlisted,7\n");
 });
 
 async function run(line: string, token: string, endpoint = address) {

@@ -32,6 +32,11 @@ function fileOf(text: string): string {
   return path;
 }
 
+/** Returns the arguments that initialise sequences from rows of a key and its next value. */
+function initFrom(rows: string): readonly string[] {
+  return ["init", "--from", fileOf(rows), "--values", "next"];
+}
+
 function seq(args: readonly string[], endpoints: string | readonly string[]): Promise<Ended> {
   const [verb = "", ...rest] = args;
   return runInProcess(["seq", verb, "--endpoints", [endpoints].flat().join(","), ...rest]);
@@ -88,7 +93,7 @@ describe("a file of sequences", () => {
     await seq(["next", "taken"], server.address);
     const before = await listOf(server.address);
     const refused = async (text: string, code: number, reason: RegExp): Promise<void> => {
-      expect(await seq(["init", "--from", fileOf(text)], server.address)).toMatchObject({
+      expect(await seq(initFrom(text), server.address)).toMatchObject({
         code,
         stdout: "",
         stderr: expect.stringMatching(reason),
@@ -116,7 +121,7 @@ describe("a file of sequences", () => {
     const endpoint = addressOf(leader.server);
     for (const key of ["a", "b"]) await seq(["next", key], endpoint);
     follower.driver.follow({ epoch: epoch(1n), endpoint });
-    const from = ["init", "--from", fileOf("c\t5\nd\t5\n")];
+    const from = initFrom("c\t5\nd\t5\n");
     expect(await seq(from, addressOf(follower.server))).toMatchObject({
       code: 3,
       stderr: expect.stringMatching(/2 new sequences, .* 2 of at most 3 .* Nothing was changed/),
@@ -135,7 +140,7 @@ describe("a file of sequences", () => {
   test("is read from standard input, too", async () => {
     const { address } = await serve();
     const wrapper = ["sh", "-c", 'printf "a\\t5\\n" | "$0" "$@"'];
-    const args = ["seq", "init", "--from", "-", "--endpoints", address];
+    const args = ["seq", "init", "--from", "-", "--values", "next", "--endpoints", address];
     expect(await processes.start(args, { wrapper }).ended).toMatchObject({
       code: 0,
       stdout: "1 sequence: 1 set, 0 already set\n",
@@ -148,7 +153,7 @@ describe("a file of sequences", () => {
     const text = Array.from({ length: MANY }, (_, index) => `key ${index}\t${index + 1}\n`).join(
       "",
     );
-    const from = ["init", "--from", fileOf(text)];
+    const from = initFrom(text);
     const first = processes.run(["seq", ...from, "--timeout", "1s", "--endpoints", server.address]);
     await sequencesOf(server.address, 1);
     await server.kill();
@@ -178,7 +183,7 @@ describe("a file of sequences", () => {
       ends.push(() => cluster.end());
       await cluster.waitForCatchUp();
       const text = Array.from({ length: MANY }, (_, index) => `key ${index}\t5\n`).join("");
-      const moving = seq(["init", "--from", fileOf(text), "--timeout", "30s"], cluster.endpoints);
+      const moving = seq([...initFrom(text), "--timeout", "30s"], cluster.endpoints);
       const leader = await until("a node leads", () => cluster.leader());
       await until("the first sequence is set", async () =>
         ((await cluster.node(leader).status())?.sequences ?? 0) > 0 ? true : undefined,
@@ -199,7 +204,7 @@ test("a list that could not be read to its end says so, and is refused", async (
   const server = await serve();
   // pages that are longer than a pipe holds, so that the command waits for its reader
   const text = Array.from({ length: 3_000 }, (_, index) => `${"k".repeat(100)}${index}\t1\n`);
-  expect(await seq(["init", "--from", fileOf(text.join(""))], server.address)).toMatchObject({
+  expect(await seq(initFrom(text.join("")), server.address)).toMatchObject({
     code: 0,
   });
   const reader = `{ read -r first; echo "$first"; kill -9 ${server.pid}; cat; }`;
@@ -243,7 +248,7 @@ describe("a mistake in a name or a time", () => {
         stderr: expect.stringContaining(`"${garbled}" contains U+FFFD`),
       });
     }
-    expect(await seq(["init", "--from", fileOf(`a\t1\n${garbled}\t5\n`)], address)).toMatchObject({
+    expect(await seq(initFrom(`a\t1\n${garbled}\t5\n`), address)).toMatchObject({
       code: 2,
       stderr: expect.stringContaining(`line 2: the new key "${garbled}" contains U+FFFD`),
     });
@@ -265,7 +270,7 @@ describe("a mistake in a name or a time", () => {
     expect(await seq(["next", garbled, "--claim", `${garbled}0`], address)).toMatchObject({
       code: 2,
     });
-    expect(await seq(["init", "--from", fileOf(`${garbled},0\n`)], address)).toMatchObject({
+    expect(await seq(initFrom(`${garbled},0\n`), address)).toMatchObject({
       code: 0,
       stderr: expect.stringContaining("separated by commas; no header"),
     });

@@ -68,11 +68,9 @@ test("a new server continues from an openraft cluster, and clients follow immedi
 
   const move = new Move();
   const [leader = "", follower = ""] = old.endpoints;
-  expect(await move.run([follower, leader], ["invoices", "a\\tb", "new"], STOPPED)).toMatchObject({
+  expect(await move.run([follower, leader], ["invoices", "a\\tb"], STOPPED)).toMatchObject({
     code: 0,
-    stdout: expect.stringMatching(
-      /next values of 3 sequences, 3 of them .*\n(.*\n)*these sequences had issued no values, .*: "new"\n/,
-    ),
+    stdout: expect.stringContaining("next values of 2 sequences, 2 of them"),
     stderr: "",
   });
   await old.close();
@@ -116,6 +114,24 @@ test("no request is sent before the callers are stopped, and none is sent twice"
   expect(old.asked).toEqual(["a", "c", "b"]);
   const { stdout } = await processes.run(["takeover", "--help"]);
   expect(stdout).toMatch(/missing from the\s+--keys file restarts at 0/);
+});
+
+test("a key that has issued nothing stops the takeover, and its correction skips no number", async () => {
+  const old = await oldCluster({ epoch: epoch(1n), next: { invoices: 5n, orders: 9n } });
+  // The lost response makes the first value of this misspelled key look issued.
+  old.lost.push("Orders");
+  const move = new Move();
+  for (let run = 1; run <= 2; run++) {
+    expect(await move.run(old.endpoints, ["key", "invoices", "Orders"], STOPPED)).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining('2 keys: "key", "Orders"'),
+    });
+  }
+  expect(await move.import()).toMatchObject({ code: 1 });
+  expect(await move.run(old.endpoints, ["invoices", "orders"], STOPPED)).toMatchObject({ code: 0 });
+  expect(await move.import()).toMatchObject({ code: 0 });
+  const { stdout } = await processes.run(["seq", "list", "--data-dir", move.directory]);
+  expect(stdout.split("\n")).toEqual(expect.arrayContaining(["invoices\t0\t5", "orders\t0\t9"]));
 });
 
 test("an answer that was lost is named, and so is one that a killed run did not write", async () => {

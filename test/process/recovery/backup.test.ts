@@ -61,16 +61,16 @@ test("a single server is restored from a backup, above what it granted later", a
   expect(existsSync(directory)).toBe(false);
 
   const records = inNew("records");
-  writeFileSync(records, "Invoices\t12\n");
+  writeFileSync(records, "key\tnext\nInvoices\t12\n");
   expect(await restore("--sequences", records, "--skip", "1")).toMatchObject({
     code: 2,
     stderr: expect.stringContaining(
-      'line 1: "Invoices" is a new key, but the similar stored key "invoices" is',
+      'line 2: "Invoices" is a new key, but the similar stored key "invoices" is',
     ),
   });
   expect(existsSync(directory)).toBe(false);
 
-  writeFileSync(records, "invoices\t5\n");
+  writeFileSync(records, "key\tnext\ninvoices\t5\n");
   const low = await run(
     "import",
     file,
@@ -84,7 +84,7 @@ test("a single server is restored from a backup, above what it granted later", a
     expect.stringMatching(/^"invoices" .* 5, .* 7\./),
   );
 
-  writeFileSync(records, "invoices\t12\nnew\t4\n");
+  writeFileSync(records, "key\tnext\ninvoices\t12\nnew\t4\n");
   const restored = await restore("--sequences", records);
   expect(restored).toMatchObject({ code: 0, stderr: "" });
   expect(restored.stdout).toContain(

@@ -79,9 +79,9 @@ async function startEtcd(): Promise<Store> {
 const processes = new Processes();
 afterEach(() => processes.end());
 
-function writeList(text: string): string {
+function writeList(rows: string, header = "key\tnext"): string {
   const path = join(processes.directory(), "next.tsv");
-  writeFileSync(path, text);
+  writeFileSync(path, `${header}\n${rows}`);
   return path;
 }
 
@@ -237,7 +237,13 @@ for (const [kind, start] of [
         return stdout;
       };
       expect(
-        await run("recover", "--sequences", writeList("key,last\na,39\nb,6\n"), "--values", "last"),
+        await run(
+          "recover",
+          "--sequences",
+          writeList("a,39\nb,6\n", "key,max"),
+          "--values",
+          "last",
+        ),
       ).toMatchObject({
         code: 0,
         stdout: expect.stringMatching(/if you use leases, wait until 2\d{3}-/),

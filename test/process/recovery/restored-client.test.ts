@@ -39,7 +39,7 @@ test("a client refuses the sequences that a restore set too low, and continues t
   for (const key of ["listed", "forgotten", "lost", "listed and lost"]) await next(key, "after");
   await stopOld();
 
-  writeFileSync(inRoot("next.tsv"), "listed\t3\nlisted and lost\t2\n");
+  writeFileSync(inRoot("next.tsv"), "key\tnext\nlisted\t3\nlisted and lost\t2\n");
   const restore = ["--data-dir", inRoot("new"), "--sequences", inRoot("next.tsv")];
   await run("import", inRoot("backup"), ...restore);
   await serve(inRoot("new"), address);

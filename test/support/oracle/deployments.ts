@@ -262,7 +262,7 @@ function importBackup(file: string, next: NextValues, target: readonly string[])
   const list = `${file}.tsv`;
   const lines = Object.entries(next).map(([key, value]) => `${key}\t${value}\n`);
   writeFileSync(list, lines.join(""));
-  return run(["import", file, "--sequences", list, ...target]);
+  return run(["import", file, "--sequences", list, "--values", "next", ...target]);
 }
 
 async function run(args: readonly string[]): Promise<void> {

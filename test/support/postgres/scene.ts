@@ -78,7 +78,9 @@ export class Scene {
     writeFileSync(list, `${KEY}\t${next}\n`);
     const { code, stderr } = await processes.run([
       ...["recover", "--postgres-url", url, "--postgres-schema", schema ?? "tsoracle"],
-      ...(next === undefined ? ["--nothing-is-missing"] : ["--sequences", list]),
+      ...(next === undefined
+        ? ["--nothing-is-missing"]
+        : ["--sequences", list, "--values", "next"]),
     ]);
     expect(code, stderr).toBe(0);
   }

@@ -1,22 +1,31 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { U64_MAX } from "../../../src/lib/base/encoding/u64.ts";
-import { claimLine, incompleteLine, sequenceLine } from "../../../src/recovery/lists/lines.ts";
-import { readSequenceLines } from "../../../src/recovery/lists/reader.ts";
+import {
+  claimLine,
+  incompleteLine,
+  type ListedValues,
+  sequenceLine,
+} from "../../../src/recovery/lists/lines.ts";
+import { readKeyLines, readSequenceLines } from "../../../src/recovery/lists/reader.ts";
 import { UNREADABLE } from "../../support/encodings.ts";
 import { property } from "../../support/property.ts";
 
 const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 /** Keys and next values of a file. */
-function read(file: string | Uint8Array): readonly (readonly [string, bigint])[] {
-  const { sequences } = readSequenceLines("FILE", typeof file === "string" ? utf8(file) : file);
+function read(
+  file: string | Uint8Array,
+  values?: ListedValues,
+): readonly (readonly [string, bigint])[] {
+  const bytes = typeof file === "string" ? utf8(file) : file;
+  const { sequences } = readSequenceLines("FILE", bytes, values);
   return sequences.map(({ key, next }) => [key, next]);
 }
 
 function refusal(file: string | Uint8Array): string {
   try {
-    read(file);
+    read(file, "next");
   } catch (error) {
     expect(error).toMatchObject({ exitCode: 2 });
     return error instanceof Error ? error.message : "";
@@ -46,11 +55,15 @@ property(
       { selector: ([key]) => key, minLength: 1 },
     ),
     (sequences) => {
+      // The manual states that a list needs a header if every first value could be a year.
+      fc.pre(sequences.some(([, first]) => first < 2_010n || first > 2_099n));
       const lines = sequences.map(([key, first, granted], index) =>
         sequenceLine(key, first, first + granted, index === 0),
       );
       const expected = sequences.map(([key, first, granted]) => [key, first + granted]);
       expect(read(`${lines.join("\n")}\n`)).toEqual(expected);
+      const keys = readKeyLines("FILE", utf8(`${lines.join("\n")}\n`));
+      expect(keys.map(({ key }) => key)).toEqual(sequences.map(([key]) => key));
     },
   ),
 );
@@ -89,29 +102,16 @@ describe("common file variants are read:", () => {
     ["an empty column at the end", "orders\t0\t4712\t\ninvoices/2026\t7\t7\t\n"],
     ["every value in quotation marks", '"orders"\t"0"\t"4712"\n"invoices/2026"\t"7"\t"7"\n'],
   ])("%s", (_, file) => {
-    expect(read(file)).toEqual(ORDERS);
+    expect(read(file, "next")).toEqual(ORDERS);
   });
 
   test("a key that begins with a hyphen", () => {
-    expect(read("--first\t18446744073709551615\n")).toEqual([["--first", U64_MAX]]);
+    expect(read("--first\t18446744073709551615\n", "next")).toEqual([["--first", U64_MAX]]);
   });
 
-  test("a suspicious key causes a warning", () => {
-    const { warnings } = readSequenceLines("FILE", utf8('a\t1\n b\t1\nc,d"\t1\ne\u200b\t1\n'));
-    expect(warnings).toEqual([
-      'FILE line 2: the key " b" has a leading or trailing space or quotation mark, or an invisible character, and is used unchanged (and 2 similar lines)',
-    ]);
-  });
-
-  test.each([
-    ["C:\\new", "\\n in the key stands for a line feed"],
-    ["CORP\\tom", "\\t in the key stands for a tab"],
-    ["a\\\\b\\red", "\\r in the key stands for a carriage return"],
-  ])("the key %s of a list of the first release is reported, with the remedy", (key, what) => {
-    const { warnings } = readSequenceLines("FILE", utf8(`a\\\\new\t0\t1\n${key}\t0\t500\n`));
-    expect(warnings).toEqual([
-      `FILE line 2: ${what}. The first release did not escape backslashes: if it wrote this list, use \\${what.slice(0, 2)}`,
-    ]);
+  test("a list that the first release may have written is reported, with the remedy", () => {
+    const { notes } = readSequenceLines("FILE", utf8("a\\\\new\t0\t1\nCORP\\tom\t0\t500\n"));
+    expect(notes).toEqual([expect.stringMatching(/on line 2. The first release .* double them$/)]);
   });
 
   test("a key that begins with a byte order mark, in the first line of a list", () => {

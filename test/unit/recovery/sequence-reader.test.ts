@@ -2,25 +2,31 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { U64_MAX } from "../../../src/lib/base/encoding/u64.ts";
-import { readSequenceLines, type SequenceFile } from "../../../src/recovery/lists/reader.ts";
+import type { ListedValues } from "../../../src/recovery/lists/lines.ts";
+import {
+  readKeyLines,
+  readSequenceLines,
+  type SequenceFile,
+} from "../../../src/recovery/lists/reader.ts";
 import { property } from "../../support/property.ts";
 
 const read = (file: string | Uint8Array): SequenceFile =>
-  readSequenceLines("FILE", typeof file === "string" ? Buffer.from(file) : file);
+  readSequenceLines("FILE", typeof file === "string" ? Buffer.from(file) : file, "next");
 const pairsOf = (file: string | Uint8Array): readonly (readonly [string, bigint])[] =>
   read(file).sequences.map(({ key, next }) => [key, next]);
 const lines = (...all: readonly string[]): string => `${all.join("\n")}\n`;
 const quoted = (cell: string): string => `"${cell.replaceAll('"', '""')}"`;
 
-/** Keys that look like other parts of a list, but have no space or quotation mark at an end. */
+/** Keys that look like other parts of a list, but have no padding or stray quotation mark. */
 const anyKey = fc
   .oneof(
     fc.string({ unit: fc.constantFrom(...'ab7 ,;|"+-=(ü\\'), minLength: 1, maxLength: 8 }),
-    fc.constantFrom("key", "next", "sep=", "sep=;", "(1 row)", "2 rows in set", "+--+", "NULL"),
+    fc.constantFrom("key", "next", "sep=", "sep=;", "(1 row)", "2 rows in set", "+--+"),
     fc.constantFrom("incomplete list: x", "-[ RECORD 1 ]-", "|a|", "a;1,042", "2026", "042"),
   )
-  .filter((key) => !/^[\s"]|[\s"]$/.test(key));
-const anyValue = fc.oneof(fc.bigInt(0n, 3_000n), fc.bigInt(0n, U64_MAX / 2n));
+  .filter((key) => !/^\s|^=?"|[\s"]$/.test(key));
+/** The manual states that a list needs a header if every first value could be a year. */
+const anyValue = fc.oneof(fc.bigInt(0n, 2_009n), fc.bigInt(0n, U64_MAX / 2n));
 const anyRows = fc.uniqueArray(
   fc.record({ key: anyKey, first: anyValue, granted: anyValue, isQuoted: fc.boolean() }),
   { selector: ({ key }) => key, minLength: 1, maxLength: 5 },
@@ -132,7 +138,6 @@ describe("the same two sequences are read from", () => {
         "b, c;7;",
       ),
     ],
-    ["a title without a header", lines("Our sequences", "acme/2026;1042", "b, c;7")],
     ["quoted text and bare numbers", lines('"acme/2026"\t1042', '"b, c"\t7')],
     ["spaces around the cells", lines("acme/2026  , 1042", ' "b, c" , 7 ')],
     ["three columns", lines("acme/2026;0;1042", "b, c;7;7")],
@@ -142,7 +147,6 @@ describe("the same two sequences are read from", () => {
       ["acme/2026", 1_042n],
       ["b, c", 7n],
     ]);
-    expect(read(file).warnings).toEqual([]);
   });
 });
 
@@ -151,13 +155,18 @@ test.each<readonly [string, string, string, bigint]>([
   ["a sep= line sets the separator", "sep=,\nacme;2026,42\n", "acme;2026", 42n],
   ["a header decides that a year is a first value", "key,first,next\na,2026,4711\n", "a", 4_711n],
   ["a backslash in CSV is part of the key", "CORP\\sales,5\n", "CORP\\sales", 5n],
-  ["quotation marks in a drawn table are part of the key", 'k | next\n--+--\n"a" | 5\n', '"a"', 5n],
+  [
+    "quotation marks in a drawn table are part of the key",
+    'k | next\n--+--\na "b" | 5\n',
+    'a "b"',
+    5n,
+  ],
+  ["a key can have a joiner", "key,next\nنامه\u200cها,5\n", "نامه\u200cها", 5n],
 ])("%s", (_, file, key, next) => {
   expect(pairsOf(file)).toEqual([[key, next]]);
 });
 
 test.each([
-  ["a\t1\n", undefined],
   ["a,1\n", "FILE: read as key and next value, separated by commas; no header"],
   ["a\t1\t\n", "FILE: read as key and next value, separated by tabs; no header"],
   ["a|0|1\n", "FILE: read as key, first value and next value, separated by bars; no header"],
@@ -166,44 +175,104 @@ test.each([
     'FILE: read as key and next value, separated by semicolons; line 3 ("key;next") is the header; line 1 ("Report") is a title',
   ],
 ])("the layout of %j is reported", (file, layout) => {
-  expect(read(file).layout).toBe(layout);
+  expect(read(file).notes).toEqual([layout]);
+});
+
+describe("whether values are last or next", () => {
+  const nextOf = (file: string, values?: ListedValues): bigint | undefined =>
+    readSequenceLines("FILE", Buffer.from(file), values).sequences[0]?.next;
+
+  test.each([
+    ...["max", "current", "seq", "counter", "value", "Invoice No", "Letzte Nummer", "?column?"]
+      .concat("first used", "next to last", "ballast")
+      .map((name) => `key,${name}\na,412\n`),
+    "a,412\n",
+    "a\t412\n",
+    "a|1|412\n",
+    '"a"\t1\t412\n',
+    "a\t1\t412\t\r\n",
+    "a\t0001\t0412\n",
+    "a\t1\t412\n(1 row)\n",
+    "key\tmin\tmax\na\t1\t412\n",
+  ])("must be given for %j", (file) => {
+    expect(() => nextOf(file)).toThrow(/line 1: .*--values last.*--values next/);
+    expect([nextOf(file, "last"), nextOf(file, "next")]).toEqual([413n, 412n]);
+  });
+
+  test.each([
+    ...["next", "NEXT_VAL", "nextval", "Next invoice no.", "first", "Start value"].map(
+      (name) => [name, "next", "last", 412n] as const,
+    ),
+    ...["last", "last_value", "invoiceLastNo"].map((name) => [name, "last", "next", 413n] as const),
+  ])(
+    "is stated by the header %s, which --values must not contradict",
+    (name, same, other, next) => {
+      const file = `key,${name}\na,412\n`;
+      expect([nextOf(file), nextOf(file, same)]).toEqual([next, next]);
+      expect(() => nextOf(file, other)).toThrow(`"${name}" contradicts --values ${other}`);
+    },
+  );
+
+  test("follows from the format of seq list, unless --values says that a query wrote it", () => {
+    expect([nextOf("a\t1\t412\r\n"), nextOf("a\t1\t412\n", "last")]).toEqual([412n, 413n]);
+    expect(() => nextOf("a \t1\t412\n", "last")).toThrow("has padding");
+    expect(() => nextOf('b\t1\t2\n"a"\t1\t412\n')).toThrow('wrote line 2, write \\"');
+  });
 });
 
 test.each([
-  ["key,value\na,41\n", /^FILE line 1: the column "value" is read as the next .*--values last/],
-  ["acme\t26\t4712\n", /^FILE line 1: 26 is read as a first value. If it is a year/],
-  ["acme;26;4712\n", /^FILE line 1: 26 is read as a first value. If it is a year/],
-  ["a,1\nb,2\nTotal,3\n", /^FILE line 3: the key "Total" is treated as a sequence/],
-  ["name\tnext\nNULL\t3\n", /^FILE line 2: the key "NULL" is treated as a sequence/],
-  ["acme\t2026\t4711\n", /^FILE line 1: 2026 is read as a first value. If it is a year/],
-  ['"a"\t0\t5\n', /^FILE line 1: the key "a" is read without its quotation marks/],
-  ["a\\\\b,5\n", /^FILE line 1: the key a\\\\b keeps its backslashes/],
-])("%j is read with a warning", (file, warning) => {
-  expect(read(file).warnings).toEqual([expect.stringMatching(warning)]);
+  "a ",
+  " a",
+  "a\u00a0",
+  "a /b",
+  "a\u200bb",
+  "\ufeffa",
+  "a\u00adb",
+  "\u200ea",
+  'a"',
+  "Total",
+])("the key %j is accepted only from seq list", (key) => {
+  const refusal = /^FILE line 2: .* write the list as `seq list` does/;
+  expect(() => read(`key\tnext\n${key}\t5\n`)).toThrow(refusal);
+  expect(() => read(`key,next\n${quoted(key)},5\n`)).toThrow(refusal);
+  expect(() => readKeyLines("FILE", Buffer.from(`b\n${key}\n`))).toThrow(refusal);
+  expect(pairsOf(`b\t0\t1\n${key}\t0\t5\n`)[1]).toEqual([key, 5n]);
 });
 
-test("a header that may be data causes a warning", () => {
-  expect(read("invoices,pending\na,41\n").warnings[0]).toMatch(
-    /^FILE line 1: this line is skipped as the header. If "invoices" is a seq/,
-  );
-});
+describe("a list of keys", () => {
+  const keysOf = (file: string): readonly string[] =>
+    readKeyLines("FILE", Buffer.from(file)).map(({ key }) => key);
+  const box = "+-----------+";
 
-test.each(["max", "current", "last_value", "seq", "sequence_value", "currval", "first,last"])(
-  "the header id,%s needs --values",
-  (names) => {
-    const file = Buffer.from(`id,${names}\na,${names.replace(/\w+/g, "412")}\n`);
-    expect(() => read(file)).toThrow(/line 1: .*--values last.*--values next/);
-    for (const [values, next] of [
-      ["last", 413n],
-      ["next", 412n],
-    ] as const) {
-      expect(readSequenceLines("FILE", file, values)).toMatchObject({
-        sequences: [{ next }],
-        warnings: [],
-      });
-    }
-  },
-);
+  test.each([
+    ["an editor", "acme/2026\n\nb, c"],
+    ["psql", lines("    key", "-----------", " acme/2026", " b, c", "(2 rows)", "")],
+    ["psql without a footer", lines("    key", "-----------", " acme/2026", " b, c")],
+    ["psql -A", lines("key", "acme/2026", "b, c", "(2 rows)")],
+    ["mysql", lines(box, "| key       |", box, "| acme/2026 |", "| b, c      |", box)],
+    ["mysql -t -N", lines(box, "| acme/2026 |", "| b, c      |", box)],
+    ["a sheet", '\ufeffacme/2026\r\n"b, c"\r\n'],
+    ["a sheet with an empty column", "acme/2026;\r\nb, c;\r\n;\r\n"],
+    ["a sheet with an empty column, as text", 'acme/2026\t\r\n"b, c"\t\r\n'],
+    ["an editor, with a dividing line", lines("acme/2026", "----", "b, c")],
+  ])("is read from %s", (_, file) => {
+    expect(keysOf(file)).toEqual(["acme/2026", "b, c"]);
+  });
+
+  test("keeps a first row that could be a header or a key", () => {
+    expect(keysOf("key\na\n")).toEqual(["key", "a"]);
+    expect(keysOf(lines(box, "| key |", box))).toEqual(["key"]);
+  });
+
+  test.each([
+    ["a\t5\n", /line 1: the line has 2 columns separated by tabs: list only the keys/],
+    ["a\nb\na\n", /line 3: the key "a" already appears on line 1/],
+    ["key\na\n(2 rows)\n", /line 3: the footer reports 2 rows/],
+    ["key\n(0 rows)\n", /FILE has no keys/],
+  ])("is refused if it is %j", (file, message) => {
+    expect(() => keysOf(file)).toThrow(message);
+  });
+});
 
 test("--values last refuses a value that has no successor", () => {
   expect(() => readSequenceLines("FILE", Buffer.from(`a,${U64_MAX}`), "last")).toThrow("2^64-1");
@@ -231,6 +300,10 @@ describe("a list that could be misread is refused:", () => {
     ["key,next\ninvoices,open\n\na,7\n", /line 1: "key,next" has no numeric value/],
     ["key,next\n\ninvoices,open\na,7\n", /line 1: "key,next" has no numeric value/],
     ["key,first,next\ninvoices,0,\n", /line 2: a value is missing/],
+    ["invoices\norders,7\n", /line 1: "invoices" has no commas between a key and a value/],
+    ["invoices/2026,pending\na,7\n", /line 1: "pending" is not a whole number/],
+    ["key\tnext\nCORP\\tom\t7\n", /line 2: the key "CORP\\tom" has padding, an invisible/],
+    ["acme\t2026\t4711\n", /line 1: 2026 may be a year that belongs to the key/],
     ["acme|2026|4711\nbeta|2026|3000\n", /line 1: 2026 may be a year that belongs to the key/],
     [
       "tenant,series,next\nacme,3,4711\n",

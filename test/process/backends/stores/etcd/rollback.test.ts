@@ -101,7 +101,7 @@ describe.skipIf(isMissing("etcd"))("a rollback of etcd", () => {
     expect(await oracles.leader(1)).toBeUndefined();
 
     const list = join(processes.directory(), "next.csv");
-    writeFileSync(list, "invoices,5\n");
+    writeFileSync(list, "key,next\ninvoices,5\n");
     const location = ["--etcd-endpoints", oracles.etcd.endpoints.join(",")];
     const recovered = await processes.run(["recover", ...location, "--sequences", list]);
     expect(recovered).toMatchObject({ code: 0 });

@@ -8,6 +8,7 @@ const JOURNAL = ["test/sim/lib/disk/journal.test.ts"] as const;
 const WAL = ["test/sim/paxos/wal-replay.property.test.ts"] as const;
 const STRACE = ["test/process/lib/disk/durability-strace.test.ts"] as const;
 const ENGINE_FLUSHES = ["test/process/lib/disk/engine-flushes.test.ts"] as const;
+const ROCKSDB_DAMAGE = ["test/unit/paxos/storage/rocksdb-damage.property.test.ts"] as const;
 const LOCK_INSIDE = ["test/process/lib/disk/lock-inside.test.ts"] as const;
 const MODES = ["test/process/lib/disk/modes.test.ts"] as const;
 
@@ -130,6 +131,42 @@ setTimeout(() => segment.file.datasync().catch(() => {}), 1000);`,
       },
     ],
     tests: ENGINE_FLUSHES,
+  },
+  {
+    name: "disk: RocksDB drops the writes after a damaged header",
+    breaks: ["durability"],
+    edits: [
+      {
+        file: "src/paxos/storage/rocksdb/log-file.ts",
+        find: " || hasWriteAfter(bytes, at)",
+        replace: "",
+      },
+    ],
+    tests: ROCKSDB_DAMAGE,
+  },
+  {
+    name: "disk: RocksDB drops the writes in an erased last page",
+    breaks: ["durability"],
+    edits: [
+      {
+        file: "src/paxos/storage/rocksdb/log-file.ts",
+        find: " || endsBeforeFile(bytes, at)",
+        replace: "",
+      },
+    ],
+    tests: ROCKSDB_DAMAGE,
+  },
+  {
+    name: "disk: RocksDB drops the log file after a damaged one",
+    breaks: ["durability"],
+    edits: [
+      {
+        file: "src/paxos/storage/rocksdb/lost-writes.ts",
+        find: "findDamage(file, laterFileBytes)",
+        replace: "findDamage(file, 0)",
+      },
+    ],
+    tests: ROCKSDB_DAMAGE,
   },
   {
     name: "disk: a snapshot's name is not flushed",

@@ -6,7 +6,7 @@ import { minSlot } from "../../../lib/base/ids.ts";
 import { nodeDisk } from "../../../lib/disk/node-disk.ts";
 import { checkLogDirectory, isLogDirectory, type LogDirectory, readEngine } from "../directory.ts";
 import type { StoppedLog } from "../log-storage.ts";
-import { refuseMissingLogFile, refuseOlderState } from "../rocksdb/lost-writes.ts";
+import { checkLogFiles, refuseOlderState } from "../rocksdb/lost-writes.ts";
 import { openThread, Rocks, readLog, readState, takeContiguous } from "../rocksdb/reader.ts";
 import { checkRocksBinding } from "../rocksdb/thread.ts";
 import { SnapshotFiles } from "../snapshot-files.ts";
@@ -75,7 +75,7 @@ async function readRocksdb<T>(
   { directory, parts, binding, onProgress }: Place,
   use: (log: StoppedLog) => Promise<T>,
 ): Promise<T> {
-  await refuseMissingLogFile(directory);
+  await checkLogFiles(directory);
   const thread = await openThread(parts.log, binding);
   try {
     const rocks = new Rocks(thread, parts.log);

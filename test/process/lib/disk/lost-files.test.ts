@@ -1,4 +1,4 @@
-/** Data that is moved or deleted under a running node, and RocksDB without its log file. */
+/** Data that is moved or deleted under a running node, and RocksDB with a lost or damaged log. */
 import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -107,6 +107,21 @@ describe.skipIf(lacksRocksdb)("a stopped node on RocksDB", () => {
     const exported = await processes.run(["export", "-", "--data-dir", directory]);
     expect(exported).toMatchObject({ code: 1, stderr: message });
     await expect(issueOnRocksdb()).rejects.toMatchObject({ code: "TSO_STORAGE", message });
+  });
+
+  test("is refused by every command, and left unchanged, if its log is damaged", async () => {
+    const { directory, issueOnRocksdb, shell } = prepare();
+    await issueOnRocksdb();
+    shell("printf damage | dd of=$(ls data/log/db/*.log) bs=1 seek=50 conv=notrunc status=none");
+    const readFiles = () => String(shell("cksum data/REACHED data/log/db/*"));
+    const before = readFiles();
+    const message = expect.stringMatching(/\d\.log is damaged at byte 11\b/);
+    for (const command of [["doctor"], ["export", "-"], ["recover", "--nothing-is-missing"]]) {
+      const { code, stdout, stderr } = await processes.run([...command, "--data-dir", directory]);
+      expect({ code, output: stdout + stderr }).toEqual({ code: 1, output: message });
+    }
+    await expect(issueOnRocksdb()).rejects.toMatchObject({ code: "TSO_STORAGE", message });
+    expect(readFiles()).toBe(before);
   });
 
   test("continues after doctor, and after a release that does not update REACHED", async () => {

@@ -14,6 +14,7 @@ import { HOST_LOG_MUTANTS } from "./host-log.ts";
 import { IMPORT_MUTANTS } from "./imports.ts";
 import { KAFKA_MUTANTS } from "./kafka.ts";
 import { LEASE_MUTANTS } from "./leases.ts";
+import { LIST_MUTANTS } from "./lists.ts";
 import { LOG_MUTANTS } from "./logs.ts";
 import { LOSS_MUTANTS } from "./losses.ts";
 import { MEMBER_MUTANTS } from "./members.ts";
@@ -49,6 +50,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   node: NODE_MUTANTS,
   "first-start": FIRST_START_MUTANTS,
   imports: IMPORT_MUTANTS,
+  lists: LIST_MUTANTS,
   oracle: ORACLE_MUTANTS,
   envelope: ENVELOPE_MUTANTS,
   witness: WITNESS_MUTANTS,

@@ -113,7 +113,7 @@ export async function checkOwner(directory: string): Promise<void> {
 }
 
 /**
- * Reads a list of sequences from a file, or from standard input for `-`. Prints how it was read to
+ * Reads a list of sequences from a file, or from standard input for `-`. Prints the reader's notes to
  * stderr.
  * @throws ExitError with `EXIT.usage` and the line number if the list is invalid.
  */

@@ -15,7 +15,7 @@ The old cluster must therefore never serve a client after the first request.
 Stop all its clients first, including lease holders.
 
 The old cluster cannot list its sequences. A sequence that is missing from the
---keys file restarts at 0.`;
+--keys file restarts at 0. A listed key that has issued nothing stops the run.`;
 
 export function addTakeover(program: Command): void {
   addConnectionOptions(program.command("takeover"), { from: true })

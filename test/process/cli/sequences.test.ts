@@ -272,7 +272,7 @@ describe("a mistake in a name or a time", () => {
     });
     expect(await seq(initFrom(`${garbled},0\n`), address)).toMatchObject({
       code: 0,
-      stderr: expect.stringContaining("separated by commas; no header"),
+      stderr: "",
     });
   });
 

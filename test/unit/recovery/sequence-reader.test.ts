@@ -167,15 +167,12 @@ test.each<readonly [string, string, string, bigint]>([
 });
 
 test.each([
-  ["a,1\n", "FILE: read as key and next value, separated by commas; no header"],
-  ["a\t1\t\n", "FILE: read as key and next value, separated by tabs; no header"],
-  ["a|0|1\n", "FILE: read as key, first value and next value, separated by bars; no header"],
-  [
-    "Report\n\nkey;next\na;1\n",
-    'FILE: read as key and next value, separated by semicolons; line 3 ("key;next") is the header; line 1 ("Report") is a title',
-  ],
-])("the layout of %j is reported", (file, layout) => {
-  expect(read(file).notes).toEqual([layout]);
+  ["a,1\n", []],
+  ["key,next\na,1\n", []],
+  ["invoices,pending\na,1\n", [expect.stringContaining('line 1 ("invoices,pending")')]],
+  ["Report\n\nkey;next\na;1\n", [expect.stringContaining('line 1 ("Report")')]],
+])("every skipped line of %j that could be data is reported", (file, notes) => {
+  expect(read(file).notes).toEqual(notes);
 });
 
 describe("whether values are last or next", () => {

@@ -56,7 +56,8 @@ export function raiseBackup(
   if (backup.fence !== EPOCH_ZERO) {
     backup.change({ type: "fence", fence: laterEpoch(backup.fence, nowMs) });
   }
-  return { ...plan, highWater, hold, resumesImmediately: circumstances.resumesImmediately };
+  const { exportedAtMs, resumesImmediately } = circumstances;
+  return { ...plan, highWater, hold, exportedAtMs, resumesImmediately };
 }
 
 /**

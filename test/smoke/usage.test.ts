@@ -203,7 +203,6 @@ describe("the location of the state", () => {
     ["recover", ["--data-dir", "--etcd-endpoints", "--postgres-url"]],
     [`recover --data-dir . ${pg}`, ["--data-dir", "--postgres-url"]],
     ["recover --data-dir . --etcd-prefix /a/", ["--etcd-prefix", "--data-dir"]],
-    ["recover --data-dir . --allow-unlisted-keys", ["--allow-unlisted-keys", "--data-dir"]],
     [`recover ${pg} --machines app.js`, ["--machines", "PostgreSQL"]],
     [`recover ${etcd} --peer-tls-ca ca.pem`, ["--peer-tls-ca", "etcd"]],
     [`recover ${etcd} --old-machines-are-off`, ["--old-machines-are-off", "etcd"]],

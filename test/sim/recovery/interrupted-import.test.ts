@@ -3,6 +3,7 @@
  * disk. Whatever the target held before, it then has the whole state or cannot serve, and the
  * command can be repeated.
  */
+
 import { describe, expect, test } from "vitest";
 import { OracleError } from "../../../src/lib/base/errors.ts";
 import type { NodeId } from "../../../src/lib/base/ids.ts";
@@ -31,6 +32,7 @@ import { readStoppedState } from "../../../src/recovery/state/stopped-node.ts";
 import { FaultyDisk, systemError } from "../../../src/testing/faulty-disk.ts";
 import { crashingDisk, isCrash } from "../../support/disk/crashes.ts";
 import { range } from "../../support/disk/journals.ts";
+import { grantedSince } from "../../support/granted-since.ts";
 
 const directory = "/data";
 const node = 1 as NodeId;

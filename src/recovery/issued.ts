@@ -1,8 +1,14 @@
 /** The numbers and timestamps that a source shows to have been issued. */
 import type { SequenceState } from "../oracle/rules/state.ts";
 
+type Sequences = ReadonlyMap<string, SequenceState>;
+
 export interface Issued {
-  readonly sequences: ReadonlyMap<string, SequenceState>;
+  readonly sequences: Sequences;
+  /** The part of `sequences` that is known to come from `getSeq` or a hand-written machine. */
+  readonly byOracle?: Sequences | undefined;
+  /** The part of `sequences` that is known to come from the commands of defined machines. */
+  readonly byCommands?: Sequences | undefined;
   /** The physical time of the newest timestamp, in ms. */
   readonly highWater: number;
   /** Why files that may have later numbers could not be read. */
@@ -11,19 +17,25 @@ export interface Issued {
 
 /** Returns the highest state of each sequence that has issued a number in any source. */
 export function combineIssued(sources: readonly Issued[]): Issued {
+  return {
+    sequences: combineSequences(sources.map(({ sequences }) => sequences)),
+    byOracle: combineSequences(sources.map(({ byOracle }) => byOracle)),
+    byCommands: combineSequences(sources.map(({ byCommands }) => byCommands)),
+    highWater: Math.max(0, ...sources.map(({ highWater }) => highWater)),
+    damage: sources.flatMap(({ damage }) => damage),
+  };
+}
+
+function combineSequences(sources: readonly (Sequences | undefined)[]): Sequences {
   const sequences = new Map<string, SequenceState>();
-  for (const [key, state] of sources.flatMap((source) => [...source.sequences])) {
+  for (const [key, state] of sources.flatMap((source) => [...(source ?? [])])) {
     if (state.next === state.first) continue;
     let { first, next } = sequences.get(key) ?? state;
     if (state.first < first) first = state.first;
     if (state.next > next) next = state.next;
     sequences.set(key, { first, next });
   }
-  return {
-    sequences,
-    highWater: Math.max(0, ...sources.map(({ highWater }) => highWater)),
-    damage: sources.flatMap(({ damage }) => damage),
-  };
+  return sequences;
 }
 
 /** Returns the warnings for the files that could not be read. */

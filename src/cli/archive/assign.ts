@@ -7,10 +7,11 @@ import { checkArchiveDir } from "./input.ts";
 
 /** The command reads only the archive, so it cannot tell whether the cluster has stopped. */
 const WARNINGS = [
-  "if the cluster reports data-outdated, it now accepts that loss. This is safe if a staging copy wrote the missing commands. For any other loss it is unsafe, for the reasons below: restore the archives instead (docs/operations/application-recovery.md#if-the-data-is-outdated)",
-  "accepting a loss does not raise sequences past the numbers that getSeq has issued since the last base backup, so those are issued again",
+  "if the cluster reports data-outdated, it now accepts that loss. This is safe if a staging copy wrote the missing commands. For any other loss it is unsafe, as explained below: restore the archives instead (docs/operations/application-recovery.md#if-the-data-is-outdated)",
   "accepting a loss does not raise epochs. Restart all clients, which may have cached higher ones",
 ];
+const OLD_ARCHIVE_WARNING =
+  "a release up to 0.11.0 has written this archive, so the numbers that getSeq has issued since its last base backup are issued again";
 
 export async function assign(
   root: string,
@@ -18,13 +19,14 @@ export async function assign(
   flags: { readonly json?: boolean },
 ): Promise<void> {
   await checkArchiveDir(root);
-  const { clusterId: previous } = await guardStorage(root, () =>
+  const { clusterId: previous, supplement } = await guardStorage(root, () =>
     assignArchive(nodeDisk, root, cluster),
   );
-  await print(flags, { directory: root, cluster, previous, warnings: WARNINGS }, [
+  const warnings = supplement === undefined ? [...WARNINGS, OLD_ARCHIVE_WARNING] : WARNINGS;
+  await print(flags, { directory: root, cluster, previous, warnings }, [
     previous === cluster
       ? `${root} already ends with cluster ${cluster}. Check that the node's problem has cleared`
       : `cluster ${cluster} may now continue ${root} after cluster ${previous}. Check that the node's problem has cleared`,
-    ...WARNINGS.map((warning) => `warning: ${warning}`),
+    ...warnings.map((warning) => `warning: ${warning}`),
   ]);
 }

@@ -2,7 +2,7 @@
 import { escapeControls } from "../lib/base/control-codes.ts";
 import { counted, formatCount } from "../lib/platform/format.ts";
 
-export const SCREEN_ROWS = 24;
+const ROWS = 24;
 const COLUMNS = 100;
 /** A longer item is cut, so that it cannot displace all others. */
 const ITEM_ROWS = 3;
@@ -43,25 +43,25 @@ export interface Screen {
 }
 
 /**
- * Returns at most `rows` lines of at most `COLUMNS` columns. Every kind of item gets room before any
+ * Returns at most `ROWS` lines of at most `COLUMNS` columns. Every kind of item gets room before any
  * gets more, so that a thousand warnings about sequences cannot hide one about a machine.
  * @param rest says where the full report is, such as "see FILE"
  */
-export function fitOnScreen(sections: Sections, rest: string, rows = SCREEN_ROWS): Screen {
-  if (PRIORITY.flatMap((section) => sections[section]).length <= rows) {
+export function fitOnScreen(sections: Sections, rest: string): Screen {
+  if (PRIORITY.flatMap((section) => sections[section]).length <= ROWS) {
     const lines = arrange((section) =>
       sections[section].flatMap((text, at) => wrap(markOf(section, at), text)),
     );
-    if (lines.length <= rows) return { lines, isWhole: true };
+    if (lines.length <= ROWS) return { lines, isWhole: true };
   }
-  const kinds = PRIORITY.flatMap((section) => groupByKind(section, sections[section], rows));
-  for (let count = 1; count <= rows; count++) {
+  const kinds = PRIORITY.flatMap((section) => groupByKind(section, sections[section]));
+  for (let count = 1; count <= ROWS; count++) {
     const isFull = new Set<Section>();
     for (const kind of kinds) {
       if (kind.shown !== count - 1 || kind.texts.length < count) continue;
       if (isFull.has(kind.section)) continue;
       kind.shown = count;
-      if (formatShown(sections, kinds, rest).length <= rows) continue;
+      if (formatShown(sections, kinds, rest).length <= ROWS) continue;
       kind.shown = count - 1;
       // A later step must not take the number of an omitted one.
       if (kind.section === "steps") isFull.add(kind.section);
@@ -81,7 +81,7 @@ interface Kind {
 const VARIABLE =
   /"(?:[^"\\]|\\.)*"|\b(?:archive|consumer|index|machine) \S+|[^\s"]*[\d/\\][^\s"]*/g;
 
-function groupByKind(section: Section, texts: readonly string[], kindsMax: number): Kind[] {
+function groupByKind(section: Section, texts: readonly string[]): Kind[] {
   const kinds = new Map<string, Kind>();
   for (const text of texts) {
     const name = text.replace(VARIABLE, "");
@@ -89,7 +89,7 @@ function groupByKind(section: Section, texts: readonly string[], kindsMax: numbe
     kinds.set(name, kind);
     kind.texts.push(text);
   }
-  return [...kinds.values()].slice(0, kindsMax);
+  return [...kinds.values()].slice(0, ROWS);
 }
 
 function formatShown(sections: Sections, kinds: readonly Kind[], rest: string): readonly string[] {

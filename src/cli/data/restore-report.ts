@@ -6,26 +6,47 @@ import { join } from "node:path";
 import { escapeControls } from "../../lib/base/control-codes.ts";
 import { PRIVATE_FILE_MODE } from "../../lib/disk/modes.ts";
 import type { RestoreReport } from "../../recovery/report.ts";
-import { fitOnScreen, SCREEN_ROWS } from "../../recovery/screen.ts";
+import type { Reporter } from "../../recovery/reporter.ts";
+import { fitOnScreen, formatInFull, type Sections } from "../../recovery/screen.ts";
 import { print } from "../io/print.ts";
+import { stderrReporter } from "../io/progress.ts";
 
-/** The rows that are left for the note on how a list was read. */
-const LIST_NOTE_ROWS = 2;
+/**
+ * Runs a restore, whose notes join the warnings of its report. Without a report as text, they go to
+ * stderr.
+ * @param restore returns `undefined` if it has printed its own result
+ */
+export async function reportRestore(
+  flags: { readonly json?: boolean | undefined },
+  restore: (reporter: Reporter) => Promise<RestoreReport | undefined>,
+): Promise<void> {
+  const notes: string[] = [];
+  try {
+    const report = await restore({ ...stderrReporter, note: (line) => void notes.push(line) });
+    if (report === undefined) return;
+    if (flags.json === true) return await print(flags, report.value, []);
+    const added = notes.splice(0).map((note) => note.replace(/^(?:note|warning): /, ""));
+    const { sections } = report;
+    await print(
+      flags,
+      {},
+      await layOut({ ...sections, warnings: added.concat(sections.warnings) }),
+    );
+  } finally {
+    for (const note of notes) stderrReporter.note(note);
+  }
+}
 
 /**
  * Saves a report that does not fit, because a restore cannot always be repeated with `--json`. If
- * that fails, it prints the whole report.
+ * that fails, it returns the whole report.
  */
-export async function printRestoreReport(
-  flags: { readonly json?: boolean | undefined; readonly sequences?: string },
-  { value, lines, sections }: RestoreReport,
-): Promise<void> {
-  if (flags.json === true) return print(flags, value, []);
+async function layOut(sections: Sections): Promise<readonly string[]> {
   const file = join(tmpdir(), `tsoracle-report-${randomUUID().slice(0, 8)}.txt`);
-  const rows = SCREEN_ROWS - (flags.sequences === undefined ? 0 : LIST_NOTE_ROWS);
-  const screen = fitOnScreen(sections, `see ${file}, or use --json`, rows);
-  const fits = screen.isWhole || (await save(file, lines));
-  await print(flags, value, fits ? screen.lines : lines);
+  const screen = fitOnScreen(sections, `see ${file}, or use --json`);
+  if (screen.isWhole) return screen.lines;
+  const lines = formatInFull(sections);
+  return (await save(file, lines)) ? screen.lines : lines;
 }
 
 function save(file: string, lines: readonly string[]): Promise<boolean> {

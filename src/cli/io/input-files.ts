@@ -120,6 +120,7 @@ export async function checkOwner(directory: string): Promise<void> {
 export async function readSequenceFile(
   path: string,
   values: ListedValues | undefined,
+  onNote = printNote,
 ): Promise<NamedLines> {
   const name = inputName(path);
   // Imported lazily because it loads the CSV library.
@@ -129,6 +130,6 @@ export async function readSequenceFile(
     await readInput(path, LIST_BYTES_MAX),
     values,
   );
-  for (const note of notes) printNote(note);
+  for (const note of notes) onNote(note);
   return { name, sequences };
 }

@@ -154,7 +154,7 @@ describe.skipIf(isMissing("helm"))(
       for (const pod of ALL) await waitUntilArchived(pod, 3);
       for (const pod of [1, 2]) await pods.loseVolume(pod);
       const { stdout, stderr } = (await followThrough("tsoracle recover")) ?? {};
-      expect(stdout, stderr).toMatch(/last applied command of machine ledger: issue.*only member/s);
+      expect(stdout, stderr).toMatch(/only member.*last applied command of machine ledger: issue/s);
       commands.splice(0, commands.indexOf("kubectl delete pod recovery"));
       await restartAndCheck([4, 5]);
     });

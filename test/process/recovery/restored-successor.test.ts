@@ -157,10 +157,10 @@ test("a drill stops nobody at a member's address, and becomes production only wi
     restoreBackup({ file: at("of-drill"), directory: at(name), ...options });
   await expect(restore("a", { skip: 10 })).rejects.toThrow("backup of a drill");
   await expect(restore("a", { drill: "yes" })).rejects.toThrow("true or false");
-  expect((await restore("a", { drill: true })).report.at(-1)).toContain("drill");
+  expect((await restore("a", { drill: true })).report.join()).toContain("this drill");
   expect(
     (await restore("b", { sequences: {}, allowUnlistedKeys: true })).report.at(-1),
-  ).not.toContain("drill");
+  ).not.toContain("this drill");
 });
 
 test("only an application can be marked as a drill", async () => {

@@ -9,9 +9,9 @@ import { grantedSince } from "../../support/granted-since.ts";
 const NOW = Date.UTC(2026, 0, 1);
 const LOW = grantedSince({ list: { invoices: 11n }, allowUnlistedKeys: true });
 
-function createTables(next = 4716n, keys: readonly string[] = ["invoices"]): OracleTables {
+function createTables(next = 4716n): OracleTables {
   const tables = new OracleTables();
-  for (const key of keys) tables.change({ type: "sequence", key, first: 0n, next });
+  tables.change({ type: "sequence", key: "invoices", first: 0n, next });
   return tables;
 }
 
@@ -20,7 +20,9 @@ function restore(since: GrantedSince): Restored {
 }
 
 function listWarnings(restored: Restored): readonly string[] {
-  return buildRestoreReport(restored, "the backup").lines.filter((line) => /too low/.test(line));
+  return buildRestoreReport(restored, "the backup").sections.warnings.filter((line) =>
+    /too low/.test(line),
+  );
 }
 
 test("the text and the JSON of a report name the key and both values", () => {
@@ -47,27 +49,12 @@ test("the numbers in an archive disprove a value too", () => {
   ]);
 });
 
-test.each([
-  [10, 10],
-  [25, 11],
-])("%i low values take %i lines", (count, lines) => {
-  const keys = Array.from({ length: count }, (_, index) => `series-${index}`);
-  const since = grantedSince({
-    list: Object.fromEntries(keys.map((key) => [key, 1n])),
-    allowUnlistedKeys: true,
-  });
-  const warnings = listWarnings(
-    raiseBackup(createTables(9n, keys), new OracleTables(), since, NOW),
-  );
-  expect(warnings).toHaveLength(lines);
-  expect(warnings.at(-1)).toContain(count > 10 ? " 15 more" : "series-9");
-});
-
 test("the advice suits the kind of restore", () => {
   const resumed = raiseBackup(createTables(), new OracleTables(), LOW, NOW, {
     resumesImmediately: true,
   });
-  expect(listWarnings(restore(LOW))[0]).toMatch(/repeat this command.*before you start/);
-  expect(listWarnings(resumed)[0]).toMatch(/stop any server.*repeat this command/);
-  expect(listWarnings({ ...restore(LOW), isApplication: true })[0]).toContain("new directory");
+  const advise = (restored: Restored) => buildRestoreReport(restored, "it").sections.steps[0];
+  expect(advise(restore(LOW))).toMatch(/too low, repeat this command/);
+  expect(advise(resumed)).toMatch(/stop any server.*repeat this command/);
+  expect(advise({ ...restore(LOW), isApplication: true })).toContain("new directory");
 });

@@ -113,7 +113,7 @@ describe("two machines that share a series, and a consumer", () => {
     await hosts.replaceStorage();
     const { machine, oracle } = embedMachines({ ...machines, journal: new Journal() });
     const options = { machine, oracle, snapshot, allowOutdatedSnapshot: true };
-    const { report } = await hosts.recover({ ...options, ...lost });
+    const { fullReport } = await hosts.recover({ ...options, ...lost });
     const { app, log } = await start(false);
     await app.machines.sales.issue("d");
     await hosts.pass(5_000);
@@ -123,7 +123,7 @@ describe("two machines that share a series, and a consumer", () => {
     ]);
     expect(orders).toEqual(["a", "c", "d", "b"]);
     expect(log.status().problems).toEqual([]);
-    return { published, report: report.join("\n") };
+    return { published, report: fullReport.join("\n") };
   }
 
   test.each([
@@ -133,7 +133,7 @@ describe("two machines that share a series, and a consumer", () => {
     using hosts = new Hosts();
     const { published, report } = await recoverAfterErasure(hosts, false, lost);
     expect(published).toEqual(["1", "3", next]);
-    expect(report).not.toMatch(/consumer|too low|could not be kept/);
+    expect(report).not.toMatch(/consumer|warning/);
   });
 
   test("the report warns that the consumer's hand-written commands are lost", async () => {
@@ -157,15 +157,16 @@ test("a recovery refuses a low value, and a later correction keeps what was issu
   await hosts.replaceStorage();
 
   await expect(recover(backup, 2n)).rejects.toThrow(/"invoices" \(2, .* 3\).*allowUnlistedKeys/);
-  const warning = (await recover(backup, 2n, true)).report.find((line) => line.includes("too low"));
-  expect(warning).toMatch(/"invoices".* 2\b.* 3\b.*recoverHostLog/);
-  expect(warning).not.toMatch(/command|server/);
+  const { fullReport } = await recover(backup, 2n, true);
+  const advice = fullReport.filter((line) => line.includes("too low")).join();
+  expect(advice).toMatch(/"invoices".* 2\b.* 3\b.*recoverHostLog/);
+  expect(advice).not.toMatch(/command|server/);
   const early = await hosts.startEmbedded({ ledger });
   await early.app.machines.ledger.issue("c");
   await early.app.close();
 
   const { report } = await recover(await hosts.replaceStorage(), 10n);
-  expect(report.join()).not.toContain("too low");
+  expect(report.join()).not.toContain("warning");
   const { app } = await hosts.startEmbedded({ ledger });
   await app.machines.ledger.issue("d");
   expect(await readInvoices(app)).toEqual(["1 a", "2 b", "3 c", "10 d"]);

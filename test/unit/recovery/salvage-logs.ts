@@ -89,7 +89,7 @@ export async function recoverLog(
   hosts.log.last = 100;
   const journal = new Journal();
   const { machine, oracle } = embedMachines({ ledger, other, journal });
-  const { sequences, report } = await hosts.recover({
+  const { sequences, fullReport: report } = await hosts.recover({
     machine,
     oracle,
     snapshot: await createSnapshot(hosts, conditions),

@@ -16,6 +16,7 @@ import {
 } from "./salvage-logs.ts";
 
 const FIRST = commands({ by: "A2", read: 10 }, round(0, "first"));
+const isWarning = (line: string) => line.startsWith("- warning: ");
 const EPOCH = epochFromParts(0n, 5n);
 
 function take(key: string): OracleCommand {
@@ -80,7 +81,7 @@ describe("the records that a recovery trusts", () => {
     });
     expect(keys).toEqual(["first"]);
     expect(report[0]).toContain("1 of the 2 rounds");
-    expect(report[1]).toContain("1 of those rounds");
+    expect(report.find(isWarning)).toContain("1 of those rounds");
   });
 
   test("a leader whose bid arrived late may skip serials, but not up to a round", async () => {
@@ -200,7 +201,7 @@ describe("the commands between the rounds", () => {
     const { keys, journal, report } = await recoverEntries([receipt, round(0, "first")]);
     expect(keys).toEqual(["first"]);
     expect(journal.texts).toEqual([]);
-    expect(report[1]).toMatch(/journal.*consumer/);
+    expect(report.find(isWarning)).toMatch(/journal.*consumer/);
   });
 
   test("a take-over changes neither the limits nor the bound of the lost leases", async () => {

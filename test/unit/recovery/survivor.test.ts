@@ -108,22 +108,22 @@ test("the report shows the next value of a sequence only if it is known", async 
       );
       const successor = { clusterId: "new", node: 1, isSkipRepeated: false };
       const { lines } = buildSuccessorReport(survivor, { ...plan, hold: undefined }, successor);
-      return lines.filter((line) => line.startsWith('  "'));
+      return lines.filter((line) => line.includes(': "'));
     });
   expect(await report()).toEqual([
-    '  "alone" from 5 to 50',
-    expect.stringMatching(/"mixed" is raised by 10\D+--machines$/),
-    expect.stringMatching(/"together" is raised by 10\D+--machines$/),
     expect.stringMatching(/"mixed"\D+--machines$/),
     expect.stringMatching(/"together"\D+--machines$/),
+    '- raised: "alone" from 5 to 50',
+    expect.stringMatching(/"mixed" by 10\D+--machines$/),
+    expect.stringMatching(/"together" by 10\D+--machines$/),
   ]);
   expect(await report({ oracle: new OracleMachine(), machines: { orders: new Orders() } })).toEqual(
     [
-      '  "alone" from 5 to 50',
-      '  "mixed" from 6 to 16',
-      '  "together" from 2 to 12',
-      '  "mixed" continues at 16',
-      '  "together" continues at 12',
+      '- not in the list: "mixed" continues at 16',
+      '- not in the list: "together" continues at 12',
+      '- raised: "alone" from 5 to 50',
+      '- raised: "mixed" from 6 to 16',
+      '- raised: "together" from 2 to 12',
     ],
   );
 });

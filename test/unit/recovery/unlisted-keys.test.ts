@@ -22,7 +22,7 @@ test("the sequences of verify cause no warning", () => {
 test.each(["invoices", "tsoracle-verify/9", "tsoracle-verify/10", "my/tsoracle-verify/1"])(
   "the user's sequence %s does",
   (key) => {
-    expect(report([key])).toContain(`not in the list (1):\n  "${key}" continues at 5`);
+    expect(report([key])).toContain(`not in the list: "${key}" continues at 5`);
     expect(report([key])).toContain("warning: 1 of the sequences");
   },
 );

@@ -77,7 +77,7 @@ export async function simulateSharedLog(
   const lacksLastRecord = damage === "lost records" && hasLostLastRecord(hosts, undamaged);
 
   const { machine, oracle } = embedMachines({ ledger, shop, journal: new Journal() });
-  const { report } = await hosts.recover({
+  const { fullReport } = await hosts.recover({
     ...OPTIONS,
     machine,
     oracle,
@@ -89,7 +89,7 @@ export async function simulateSharedLog(
   });
   const audited = await site.audit();
   assert.deepEqual(site.failures, [], "no node stops on an intact log");
-  return { ...audited, isUnanchored, lacksLastRecord, report: report.join("\n") };
+  return { ...audited, isUnanchored, lacksLastRecord, report: fullReport.join("\n") };
 }
 
 type Node = Awaited<ReturnType<Site["start"]>>;

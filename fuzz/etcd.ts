@@ -33,11 +33,13 @@ await main({
     leaderCodec.encode({ reign: 3n, instance: "é", endpoint: "10.0.0.1:50551" }),
     fenceCodec.encode({ reign: 2n ** 64n - 1n, instance: "é" }),
   ],
-  words: ["9201", "9203", "c0", "90", "cf8000000000000000", "d3ffffffffffffffff"].map(fromHex),
+  words: ["9201", "9203", "dc0002", "c0", "90", "cf8000000000000000", "d3ffffffffffffffff"].map(
+    fromHex,
+  ),
   run: (bytes) => {
     checkDecoder(leaderCodec, bytes);
     checkDecoder(fenceCodec, bytes);
-    checkDecoder(headCodec, bytes);
+    checkDecoder({ ...headCodec, encodePieces: (head) => [headCodec.encode(head)] }, bytes);
     for (const key of FOUND) {
       checkDecoder<OracleChange>(
         {

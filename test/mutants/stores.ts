@@ -7,9 +7,71 @@ const ETCD_ELECTION = ["test/unit/backends/stores/etcd-election.test.ts"] as con
 const ETCD_IMPORT = ["test/unit/backends/stores/etcd-import.test.ts"] as const;
 const PERMISSION = ["test/unit/backends/stores/permission.test.ts"] as const;
 const FIRST_START = ["test/process/backends/stores/first-start.test.ts"] as const;
+const CHECKSUMS = ["test/unit/backends/stores/checksums.property.test.ts"] as const;
+const DAMAGE = ["test/unit/recovery/store-damage.test.ts"] as const;
 const POSTGRES = ["test/process/backends/stores/postgres/store.test.ts"] as const;
 
 export const STORE_MUTANTS: readonly Mutant[] = [
+  {
+    name: "stores: the checksum of an item is ignored",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/backends/stores/shared/items.ts",
+        find: "if (!isIntact) throw",
+        replace: "if (false) throw",
+      },
+    ],
+    tests: CHECKSUMS,
+  },
+  {
+    name: "stores: the checksum of the head is ignored",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/backends/stores/shared/head.ts",
+        find: "isChecked(value) && !matchesField",
+        replace: "false && !matchesField",
+      },
+    ],
+    tests: CHECKSUMS,
+  },
+  {
+    name: "stores: a checksum does not cover the key",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/backends/stores/shared/checksums.ts",
+        find: "crc32(name)",
+        replace: "0",
+      },
+    ],
+    tests: CHECKSUMS,
+  },
+  {
+    name: "stores: a recovery deletes a damaged sequence that is not listed",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/recovery/state/damage.ts",
+        find: "unlisted.length > 0 &&",
+        replace: "false &&",
+      },
+    ],
+    tests: DAMAGE,
+  },
+  {
+    name: "stores: a damaged sequence resumes below its claims",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/recovery/state/damage.ts",
+        find: "if (planned >= next) continue;",
+        replace: "continue;",
+      },
+    ],
+    tests: DAMAGE,
+  },
   {
     name: "stores: a rollback within an epoch is not noticed",
     breaks: ["sequences"],

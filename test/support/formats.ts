@@ -48,7 +48,10 @@ export function rows<T>(
   );
 }
 
-export function codecRows<T>(codec: Codec<T>, values: Readonly<Record<string, T>>): Rows {
+export function codecRows<T>(
+  codec: Pick<Codec<T>, "encode" | "decode">,
+  values: Readonly<Record<string, T>>,
+): Rows {
   return rows((value: T) => codec.encode(value), codec.decode, values);
 }
 

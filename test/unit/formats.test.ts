@@ -168,6 +168,31 @@ function decodeFirstChunk(chunk: Uint8Array): readonly OracleChange[] {
 const keys = new Keys("/tsoracle/");
 const keyedBy = (change: OracleChange): Uint8Array => keys.keyOf(change) ?? new Uint8Array();
 
+const STORED_HEADS = codecRows(headCodec, {
+  head: { reign: 3n, commit: 5, ended: [{ reign: 2n, commit: 4 }], changes: STATE.slice(0, 4) },
+  "head with claims": { reign: 3n, commit: 5, ended: [], changes: [SETTINGS] },
+});
+
+function itemRows(changes: readonly OracleChange[]): Rows {
+  return Object.fromEntries(
+    changes.flatMap((change) => {
+      const key = Buffer.from(keyedBy(change));
+      const read = (value: Uint8Array) => keys.itemIn({ key, value });
+      return Object.entries(rows(encodeItem, read, { [`value of a ${change.type}`]: change }));
+    }),
+  );
+}
+
+/** A store's values of earlier releases are only read, so their frozen form stands in for a writer. */
+function withoutChecksums(format: string, all: Rows): Rows {
+  return Object.fromEntries(
+    Object.entries(all).map(([name, row]) => [
+      name,
+      { ...row, write: () => fromHex(frozenIn(format)[name] ?? "") },
+    ]),
+  );
+}
+
 const session = { disk: DISK_1, boot: 2, nonce: 99 };
 const batch = {
   session,
@@ -473,32 +498,32 @@ const FORMATS: Readonly<Record<string, Rows>> = {
   etcd: {
     ...codecRows(leaderCodec, { leader: { reign: 3n, instance: "i", endpoint: "a:2" } }),
     ...codecRows(fenceCodec, { fence: { reign: 3n, instance: "i" } }),
-    ...codecRows(headCodec, {
-      head: { reign: 3n, commit: 5, ended: [{ reign: 2n, commit: 4 }], changes: STATE.slice(0, 4) },
-      "head with claims": { reign: 3n, commit: 5, ended: [], changes: [SETTINGS] },
-    }),
+    ...withoutChecksums("etcd", STORED_HEADS),
     ...Object.fromEntries(
       [...STATE.slice(4), CLAIM].flatMap((change): readonly [string, Row][] => [
         [
           `key of a ${change.type}`,
           { value: textIn(keyedBy(change)), write: () => textIn(keyedBy(change)), read: textIn },
         ],
-        [
-          `value of a ${change.type}`,
-          {
-            value: change,
-            write: () => encodeItem(change),
-            read: (value) =>
-              keys.itemIn({ key: Buffer.from(keyedBy(change)), value: Buffer.from(value) }),
-          },
-        ],
+        ...Object.entries(withoutChecksums("etcd", itemRows([change]))),
       ]),
     ),
   },
+  "store-checksums": {
+    ...STORED_HEADS,
+    ...itemRows([
+      ...STATE.slice(4),
+      CLAIM,
+      { type: "session", id: 7, session: { done: 2, usedAtMs: MS } },
+    ]),
+  },
   reuse: {
-    ...codecRows(headCodec, {
-      "head of a store": { reign: 3n, commit: 5, ended: [], changes: [SETTINGS, REUSE] },
-    }),
+    ...withoutChecksums(
+      "reuse",
+      codecRows(headCodec, {
+        "head of a store": { reign: 3n, commit: 5, ended: [], changes: [SETTINGS, REUSE] },
+      }),
+    ),
     ...rows(encodeFirstChunk, decodeFirstChunk, {
       "chunk of a snapshot": [...STATE.slice(0, 4), REUSE, ...STATE.slice(4), SETTINGS, CLAIM],
     }),

@@ -3,6 +3,7 @@
 import { compare } from "../../../lib/base/compare.ts";
 import type { KeyValue } from "../../../lib/gen/etcdserverpb/rpc.ts";
 import type { OracleChange } from "../../../oracle/rules/state.ts";
+import { DamagedValue } from "../shared/checksums.ts";
 import type { Head } from "../shared/head.ts";
 import { endOf, type Keys } from "./keys.ts";
 import type { EtcdMembers } from "./members.ts";
@@ -22,6 +23,11 @@ interface Part {
   readonly revision: bigint;
   /** Called after each response. */
   readonly onProgress?: (() => void) | undefined;
+}
+
+interface ReadOptions extends Pick<Part, "onProgress"> {
+  /** Receives each damaged item, which is then skipped. Without it, the read fails. */
+  readonly onDamaged?: ((found: KeyValue) => void) | undefined;
 }
 
 /**
@@ -68,12 +74,12 @@ export async function readState(
   members: EtcdMembers,
   keys: Keys,
   { head, revision }: { readonly head: Head; readonly revision: bigint },
-  onProgress?: () => void,
+  { onProgress, onDamaged }: ReadOptions = {},
 ): Promise<readonly OracleChange[]> {
   onProgress?.();
   const { sequences, leases, claims, sessions } = keys;
   const items = [sequences, leases, claims, sessions].map((prefix) =>
-    readItems(members, keys, { prefix, revision, onProgress }),
+    readItems(members, keys, { prefix, revision, onProgress, onDamaged }),
   );
   return [head.changes, ...(await Promise.all(items))].flat();
 }
@@ -93,11 +99,18 @@ export async function hasItems(members: EtcdMembers, keys: Keys): Promise<boolea
 async function readItems(
   members: EtcdMembers,
   keys: Keys,
-  part: Part,
+  part: Part & ReadOptions,
 ): Promise<readonly OracleChange[]> {
   const found: { readonly made: bigint; readonly change: OracleChange }[] = [];
   for await (const page of readPages(members, keys, part)) {
-    for (const each of page) found.push({ made: each.createRevision, change: keys.itemIn(each) });
+    for (const each of page) {
+      try {
+        found.push({ made: each.createRevision, change: keys.itemIn(each) });
+      } catch (error) {
+        if (!(error instanceof DamagedValue) || part.onDamaged === undefined) throw error;
+        part.onDamaged(each);
+      }
+    }
   }
   found.sort((a, b) => compare(a.made, b.made));
   return found.map(({ change }) => change);

@@ -11,7 +11,8 @@ import type {
   RequestOp,
   TxnResponse,
 } from "../../../lib/gen/etcdserverpb/rpc.ts";
-import { type Head, hasLost, headCodec } from "../shared/head.ts";
+import { DamagedValue } from "../shared/checksums.ts";
+import { type Head, hasLost, headCodec, NO_HEAD } from "../shared/head.ts";
 import { adviseRecovery, CommitHistory } from "../shared/history.ts";
 import {
   createMark,
@@ -63,11 +64,14 @@ export class EtcdHistory {
   readonly #members: EtcdMembers;
   readonly #keys: Keys;
   readonly #history: CommitHistory;
+  readonly #headCodec: Pick<Codec<Head>, "decode">;
   #seen: Found | undefined;
   /** A rollback that was detected. It counts even if a later leader has covered its traces. */
   #evidence: string | undefined;
 
-  constructor(members: EtcdMembers, keys: Keys) {
+  /** @param replacesDamage Whether a damaged head is read as an empty one, instead of throwing. */
+  constructor(members: EtcdMembers, keys: Keys, { replacesDamage = false } = {}) {
+    this.#headCodec = replacesDamage ? { decode: decodeUnlessDamaged } : headCodec;
     this.reads = [get(keys.leader), get(keys.fence), get(keys.head)];
     this.#members = members;
     this.#keys = keys;
@@ -87,7 +91,7 @@ export class EtcdHistory {
    */
   async read(route = ANY_MEMBER): Promise<Found> {
     const before = this.#seen;
-    const found = decode(await this.#send([], [], route));
+    const found = this.#decode(await this.#send([], [], route));
     if (this.#evidence !== undefined || isBehind(found, before)) return this.readCurrent(route);
     return this.#check(found, before);
   }
@@ -108,7 +112,7 @@ export class EtcdHistory {
    * @throws See `CommitHistory.reportRollback`.
    */
   check(answer: TxnResponse, before: Found | undefined): Promise<Found> {
-    return this.#check(decode(answer), before);
+    return this.#check(this.#decode(answer), before);
   }
 
   /** Notes a state that is known to have existed. */
@@ -142,7 +146,7 @@ export class EtcdHistory {
   async #block(reason: string): Promise<void> {
     this.#evidence ??= reason;
     const keys = this.#keys;
-    let found = decode(await this.#send([], [remove(keys.nothing)], ANY_MEMBER));
+    let found = this.#decode(await this.#send([], [remove(keys.nothing)], ANY_MEMBER));
     for (let attempt = 1; holderOf(found.leader?.value).type !== "rollback"; attempt++) {
       if (isRecovered(found, this.#seen)) throw new Error("it has been recovered in the meantime");
       if (attempt > MARK_ATTEMPTS) throw new Error("other servers keep raising the fence");
@@ -150,8 +154,19 @@ export class EtcdHistory {
       const reigns = [found, this.#seen].map((each) => Number(each?.fence?.value.reign ?? 0n));
       const mark = createMark(BigInt(Math.max(...reigns)) + 1n, reason);
       const compare = [lastWrittenAt(keys.fence, found.fence?.revision ?? 0n)];
-      found = decode(await this.#send(compare, raiseFence(keys, mark), ANY_MEMBER));
+      found = this.#decode(await this.#send(compare, raiseFence(keys, mark), ANY_MEMBER));
     }
+  }
+
+  #decode(answer: TxnResponse): Found {
+    const first = answer.responses.length - 3;
+    return {
+      leader: decodeKey(leaderCodec, readBy(answer, first)),
+      fence: decodeKey(fenceCodec, readBy(answer, first + 1)),
+      head: decodeKey(this.#headCodec, readBy(answer, first + 2)),
+      revision: answer.header?.revision ?? 0n,
+      cluster: answer.header?.clusterId,
+    };
   }
 
   #send(compare: Compare[], writes: readonly RequestOp[], route: Route): Promise<TxnResponse> {
@@ -204,15 +219,13 @@ function isRecovered({ fence, head }: Found, before: Found | undefined): boolean
   return [fence.value, head.value, ...head.value.ended].every(({ reign }) => reign > last);
 }
 
-function decode(answer: TxnResponse): Found {
-  const first = answer.responses.length - 3;
-  return {
-    leader: decodeKey(leaderCodec, readBy(answer, first)),
-    fence: decodeKey(fenceCodec, readBy(answer, first + 1)),
-    head: decodeKey(headCodec, readBy(answer, first + 2)),
-    revision: answer.header?.revision ?? 0n,
-    cluster: answer.header?.clusterId,
-  };
+function decodeUnlessDamaged(value: Uint8Array): Head {
+  try {
+    return headCodec.decode(value);
+  } catch (error) {
+    if (error instanceof DamagedValue) return NO_HEAD;
+    throw error;
+  }
 }
 
 /** @throws OracleError TSO_WRONG_FORMAT */

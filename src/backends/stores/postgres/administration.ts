@@ -16,8 +16,11 @@ import {
   type StoreContents,
 } from "../shared/administration.ts";
 import { findStateFaults, limitFaults } from "../shared/audit.ts";
+import type { DamagedValue } from "../shared/checksums.ts";
 import { acceptedHead } from "../shared/head.ts";
 import { adviseRecovery } from "../shared/history.ts";
+import { inferHead } from "../shared/lost-head.ts";
+import type { ItemWrite } from "../shared/writes.ts";
 import { Connections } from "./connections.ts";
 import { beginWrite, StoreDatabase } from "./database.ts";
 import { BEAT_MS, beginEpoch } from "./election.ts";
@@ -26,13 +29,7 @@ import { Items, KEYS } from "./items.ts";
 import { DatabaseMonitor } from "./monitor.ts";
 import { type PostgresAccess, resolveSchema } from "./options.ts";
 import { namesIn } from "./schema.ts";
-import {
-  type HeadRow,
-  IMPORTING,
-  isMissingTable,
-  type Statements,
-  type StoredItem,
-} from "./statements.ts";
+import { type HeadRow, IMPORTING, isMissingTable, type Statements } from "./statements.ts";
 
 /** A leader that writes no heartbeat for this long, in ms, is considered to have stopped. */
 const SILENCE_MS = 3_000;
@@ -81,7 +78,14 @@ class OracleInPostgres implements StoreAdministration {
       if (!isMissingTable(error)) throw error;
       await this.#database.refuseLoneTable();
       const tables = new OracleTables();
-      return { exists: false, holder: { type: "none" }, head: undefined, tables, faults: [] };
+      return {
+        exists: false,
+        holder: { type: "none" },
+        head: undefined,
+        tables,
+        faults: [],
+        damagedSequences: [],
+      };
     }
   }
 
@@ -98,7 +102,7 @@ class OracleInPostgres implements StoreAdministration {
     const row = await statements.read();
     if (row?.blocked === IMPORTING) return "importing";
     if (row === undefined || row.head !== undefined || row.blocked !== undefined) return "occupied";
-    if (await statements.hasItems()) return "occupied";
+    if (row.damage !== undefined || (await statements.hasItems())) return "occupied";
     const head = { ...beginEpoch(undefined), changes };
     const place = await statements.takeOver(row, { head, token: randomUUID(), leader: undefined });
     return place === undefined ? "occupied" : "created";
@@ -124,6 +128,7 @@ class OracleInPostgres implements StoreAdministration {
     if (holder.type === "rollback" && restoredAtMs === undefined) {
       throw locked(`${holder.reason}. ${adviseRecovery(this.#database.flags)}`);
     }
+    if (found?.damage !== undefined && restoredAtMs === undefined) throw found.damage;
     if (found === undefined) await statements.block(NO_ROW);
     const isFree = found !== undefined && holder.type === "none";
     const row = await (isFree ? statements.blockForImport(found) : (found ?? statements.read()));
@@ -185,26 +190,20 @@ async function audit(
 ): Promise<Omit<StoreContents, "holder">> {
   const row = await statements.read();
   const faults: string[] = [];
-  let hasItems = false;
-  const decode = (item: StoredItem): OracleChange | undefined => {
-    hasItems = true;
-    const key = JSON.stringify(item.key.toString());
-    try {
-      const change = KEYS.itemIn(item);
-      if (KEYS.keyOf(change)?.equals(item.key)) return change;
-      faults.push(`the value of ${key} does not match its key`);
-    } catch (error) {
-      if (!(error instanceof OracleError)) throw error;
-      faults.push(`${key} cannot be read: ${error.detail}`);
-    }
-    return undefined;
+  const damagedSequences: string[] = [];
+  const onDamaged = (key: Buffer, { reason }: DamagedValue): void => {
+    faults.push(`${JSON.stringify(key.toString())} cannot be read: ${reason}`);
+    const sequence = KEYS.findSequence(key);
+    if (sequence !== undefined) damagedSequences.push(sequence);
   };
   const head = row?.head;
-  const tables = await new Items().load(head, statements.readItems(row?.token), { decode });
+  const tables = await new Items().load(head, statements.readItems(row?.token), { onDamaged });
   if (head !== undefined) faults.push(...findStateFaults(tables, head));
-  else if (hasItems) faults.unshift(NO_STATE);
-  const exists = head !== undefined || holder.type !== "none";
-  return { exists, head, tables, faults: limitFaults(faults) };
+  else if (row?.damage !== undefined)
+    faults.unshift(`the head cannot be read: ${row.damage.reason}`);
+  else if (await statements.hasItems()) faults.unshift(NO_STATE);
+  const exists = head !== undefined || row?.damage !== undefined || holder.type !== "none";
+  return { exists, head, tables, faults: limitFaults(faults), damagedSequences };
 }
 
 async function mergeInto(
@@ -219,8 +218,12 @@ async function mergeInto(
   let place = await statements.takeOver(row, { head, token, leader: undefined });
   if (place === undefined) throw locked(CONCURRENT);
   const items = new Items();
-  const current = await items.load(head, statements.readItems(token));
-  const inferred = row.head === undefined ? inferClock(current) : [];
+  const removals: ItemWrite[] = [];
+  const remove = (key: Buffer) => removals.push({ key, value: undefined });
+  const onDamaged = restoredAtMs === undefined ? undefined : remove;
+  const current = await items.load(head, statements.readItems(token), { onDamaged });
+  if (removals.length > 0) await statements.commit(token, place, removals, CHUNK.ms);
+  const inferred = row.head === undefined ? inferHead(current) : [];
   for (const change of inferred) current.change(change);
   // The imported fence is skipped, because in a shared store epochs come from the election.
   const changes = inferred.concat(
@@ -235,18 +238,6 @@ async function mergeInto(
     if (failpointsArmed()) await failpoint("store-import/written");
   }
   return changes;
-}
-
-/**
- * Replaces the clock of a lost head with the time of the last grant or renewal of a lease. With a
- * clock of 0, the stored leases would last for decades.
- */
-function inferClock(tables: OracleTables): readonly OracleChange[] {
-  let clock = 0;
-  for (const { expiresAtMs, ttlMs } of tables.leases()) {
-    clock = Math.max(clock, expiresAtMs - ttlMs);
-  }
-  return clock === 0 ? [] : [{ type: "clock", clock }];
 }
 
 function locked(message: string): OracleError {

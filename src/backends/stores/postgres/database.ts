@@ -50,7 +50,7 @@ export class StoreDatabase {
 
   /**
    * Runs a statement that returns the row.
-   * @throws PostgresError, and the errors of `CommitHistory.reportRollback`.
+   * @throws PostgresError, DamagedValue, and the errors of `CommitHistory.reportRollback`.
    */
   async fetch(
     run: (statements: Statements) => Promise<HeadRow | undefined>,
@@ -58,6 +58,7 @@ export class StoreDatabase {
     const before = this.history.seen;
     try {
       const row = await run(await this.statements());
+      if (row?.damage !== undefined) throw row.damage;
       await this.history.check(row?.head, before);
       this.lastFailure = undefined;
       return row;

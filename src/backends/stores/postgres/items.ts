@@ -2,6 +2,7 @@
 
 import { soon } from "../../../lib/platform/timers.ts";
 import { type OracleChange, OracleTables } from "../../../oracle/rules/state.ts";
+import { DamagedValue } from "../shared/checksums.ts";
 import type { Head } from "../shared/head.ts";
 import { ItemKeys } from "../shared/items.ts";
 import { buildWrites, type ItemWrite } from "../shared/writes.ts";
@@ -13,8 +14,8 @@ export const KEYS = new ItemKeys("");
 const ITEMS_PER_TURN = 10_000;
 
 interface LoadOptions {
-  /** May return `undefined` to skip an item. */
-  readonly decode?: (item: StoredItem) => OracleChange | undefined;
+  /** Receives each damaged item, which is then skipped. Without it, loading fails. */
+  readonly onDamaged?: ((key: Buffer, damage: DamagedValue) => void) | undefined;
   readonly onProgress?: (() => void) | undefined;
 }
 
@@ -36,13 +37,17 @@ export class Items {
   async load(
     head: Head | undefined,
     pages: AsyncIterable<readonly StoredItem[]>,
-    { decode = (item) => KEYS.itemIn(item), onProgress }: LoadOptions = {},
+    { onDamaged, onProgress }: LoadOptions = {},
   ): Promise<OracleTables> {
     const found: { readonly made: number; readonly change: OracleChange }[] = [];
     for await (const page of pages) {
       for (const item of page) {
-        const change = decode(item);
-        if (change !== undefined) found.push({ made: Number(item.made), change });
+        try {
+          found.push({ made: Number(item.made), change: KEYS.itemIn(item) });
+        } catch (error) {
+          if (!(error instanceof DamagedValue) || onDamaged === undefined) throw error;
+          onDamaged(item.key, error);
+        }
       }
       onProgress?.();
     }

@@ -1,5 +1,6 @@
 /** The statements on the head and the items. Each is one round trip, and its own transaction. */
 import { randomUUID } from "node:crypto";
+import { DamagedValue } from "../shared/checksums.ts";
 import { type Head, headCodec } from "../shared/head.ts";
 import type { ItemWrite } from "../shared/writes.ts";
 import { PostgresError, type Queryable } from "./connections.ts";
@@ -12,6 +13,8 @@ import type { Names } from "./schema.ts";
 export interface HeadRow {
   /** Missing until the first server or import has taken over. */
   readonly head: Head | undefined;
+  /** Present instead of `head` if that is damaged. Only a recovery may then write. */
+  readonly damage?: DamagedValue;
   /** The leader's client address. Missing if the last leader has resigned. */
   readonly leader: string | undefined;
   /** Changes with every commit and heartbeat. */
@@ -268,11 +271,20 @@ function encodeHead(head: Head): Buffer {
   return Buffer.from(headCodec.encode(head));
 }
 
+function decodeHead(state: Buffer | null): Pick<HeadRow, "head" | "damage"> {
+  try {
+    return { head: state === null ? undefined : headCodec.decode(state) };
+  } catch (error) {
+    if (error instanceof DamagedValue) return { head: undefined, damage: error };
+    throw error;
+  }
+}
+
 function toRow([row]: readonly (Columns | Record<keyof Columns, null>)[]): HeadRow | undefined {
   if (row?.current === null) throw new OnReplica("PostgreSQL is a replica, not the primary");
   if (row?.token == null) return undefined;
   return {
-    head: row.state === null ? undefined : headCodec.decode(row.state),
+    ...decodeHead(row.state),
     leader: row.leader ?? undefined,
     beat: row.beat,
     token: row.token,

@@ -21,6 +21,8 @@ export interface StoreContents {
   readonly tables: OracleTables;
   /** A description of each inconsistency that was found, truncated if there are many. */
   readonly faults: readonly string[];
+  /** The sequences that `tables` lacks, because their values are damaged. */
+  readonly damagedSequences: readonly string[];
 }
 
 export interface MergeOptions {
@@ -31,7 +33,8 @@ export interface MergeOptions {
   readonly digest: string;
   /**
    * The wall-clock time, if the operator has accounted for everything that was lost. Only such a
-   * merge clears the mark of a rollback, and epochs then continue above those that were lost.
+   * merge clears the mark of a rollback, and replaces or deletes damaged values. Epochs then
+   * continue above those that were lost.
    */
   readonly restoredAtMs?: number | undefined;
 }

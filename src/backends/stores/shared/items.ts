@@ -1,7 +1,18 @@
 /** The keys and values of the items: the parts of the state that a store keeps under separate keys. */
+import { sameBytes } from "../../../lib/base/encoding/bytes.ts";
 import { createFormatsCodec, type Shape } from "../../../lib/base/encoding/shape.ts";
 import { changeShape, changeShapeOfFormat3, formatOfChanges } from "../../../oracle/rules/codec.ts";
 import type { OracleChange } from "../../../oracle/rules/state.ts";
+import {
+  type ChecksumField,
+  DamagedValue,
+  decodeStored,
+  fillField,
+  isChecked,
+  MISMATCH,
+  matchesField,
+  spellChecksum,
+} from "./checksums.ts";
 
 /** Serials are padded to this many digits, so that a session's answers sort by serial. */
 const SERIAL_DIGITS = String(Number.MAX_SAFE_INTEGER).length;
@@ -24,14 +35,20 @@ const itemCodec = createFormatsCodec<OracleChange>(
   (change) => formatOfChanges([change]),
 );
 
+/** The first field of a sequence or a claim, `key`, is otherwise unused. */
+const CHECKSUM: ChecksumField = { locate: () => 9, encoding: "hex" };
+const PLACEHOLDER = "00000000";
+
 export class ItemKeys {
   /** This prefix and the next three contain all items. */
   readonly sequences: Buffer;
   readonly leases: Buffer;
   readonly claims: Buffer;
   readonly sessions: Buffer;
+  readonly #prefixBytes: number;
 
   constructor(prefix: string) {
+    this.#prefixBytes = Buffer.byteLength(prefix);
     this.sequences = Buffer.from(`${prefix}seq/`);
     this.leases = Buffer.from(`${prefix}lease/`);
     this.claims = Buffer.from(`${prefix}claim/`);
@@ -89,13 +106,32 @@ export class ItemKeys {
     }
   }
 
-  /** @throws OracleError TSO_WRONG_FORMAT */
+  /** @throws DamagedValue, NewerFormat */
   itemIn({ key, value }: { readonly key: Buffer; readonly value: Uint8Array }): OracleChange {
-    const change = itemCodec.decode(value);
-    if (change.type === "sequence") {
-      return { ...change, key: key.subarray(this.sequences.length).toString() };
+    const item = this.#addNames(decodeStored(itemCodec, key, value), key);
+    const hasField = item.type === "sequence" || item.type === "claim";
+    if (isChecked(value)) {
+      const isIntact = hasField
+        ? matchesField(value, CHECKSUM, key.subarray(this.#prefixBytes))
+        : sameBytes(value, encodeItem(item));
+      if (!isIntact) throw new DamagedValue(`${key}`, MISMATCH);
+      if (hasField) return item; // Its checksum covers the key.
     }
-    return change.type === "claim" ? { ...change, ...this.#claimIn(key) } : change;
+    if (this.keyOf(item)?.equals(key)) return item;
+    throw new DamagedValue(`${key}`, "it does not match its key");
+  }
+
+  /** Returns the name of the sequence that is stored under `key`, if that is a sequence's key. */
+  findSequence(key: Buffer): string | undefined {
+    const { length } = this.sequences;
+    return this.sequences.equals(key.subarray(0, length))
+      ? key.toString("utf8", length)
+      : undefined;
+  }
+
+  #addNames(item: OracleChange, key: Buffer): OracleChange {
+    if (item.type === "sequence") return { ...item, key: this.findSequence(key) ?? "" };
+    return item.type === "claim" ? { ...item, ...this.#claimIn(key) } : item;
   }
 
   #claimIn(key: Buffer): { readonly key: string; readonly name: string } {
@@ -106,11 +142,20 @@ export class ItemKeys {
   }
 }
 
-/** Encodes the value of an item that is stored under a separate key. */
+/** Checksums omit the prefix, so that the keys can be copied to another. */
+const WITHOUT_PREFIX = new ItemKeys("");
+
+/** Encodes the value of an item that is stored under a separate key, with its checksum. */
 export function encodeItem(change: OracleChange): Uint8Array {
-  if (change.type === "sequence") return itemCodec.encode({ ...change, key: "" });
-  if (change.type !== "claim") return itemCodec.encode(change);
-  return itemCodec.encode({ type: "claim", key: "", name: "", claim: change.claim });
+  if (change.type === "sequence") {
+    const encoded = itemCodec.encode({ ...change, key: PLACEHOLDER });
+    return fillField(encoded, CHECKSUM, WITHOUT_PREFIX.sequence(change.key));
+  }
+  if (change.type === "claim") {
+    const encoded = itemCodec.encode({ ...change, key: PLACEHOLDER, name: "" });
+    return fillField(encoded, CHECKSUM, WITHOUT_PREFIX.claim(change.key, change.name));
+  }
+  return spellChecksum(itemCodec.encode(change));
 }
 
 /** This hash is part of the key format and must never change. */

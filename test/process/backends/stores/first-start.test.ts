@@ -4,14 +4,10 @@ import { writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { etcdStore } from "../../../../src/backends/stores/etcd/index.ts";
-import { postgresStore } from "../../../../src/backends/stores/postgres/index.ts";
 import { NoData } from "../../../../src/lib/base/first-start.ts";
 import { OracleTables } from "../../../../src/oracle/rules/state.ts";
-import { EtcdCluster } from "../../../support/etcd/etcd-cluster.ts";
 import { expectUsageError, runInProcess } from "../../../support/in-process.ts";
 import { backupOf } from "../../../support/oracle/backup.ts";
-import { PostgresServer, urlOf } from "../../../support/postgres/postgres-server.ts";
 import { reservePort } from "../../../support/processes/ports.ts";
 import {
   linkLogClients,
@@ -25,64 +21,7 @@ import {
   type StartOptions,
 } from "../../../support/processes/server-process.ts";
 import { isMissing } from "../../../support/tools.ts";
-
-/** A database that holds an oracle under each name. */
-interface Database {
-  flagsOf(name: string): readonly string[];
-  open(name: string, create: boolean): { check(): Promise<void>; close(): Promise<void> };
-  /** Whether any key, table or schema exists under the name. */
-  has(name: string): Promise<boolean>;
-  /** Deletes the head, and leaves the sequences. */
-  behead(name: string): Promise<unknown>;
-  /** Stops the database, and returns a function that starts it again. */
-  stop(): Promise<() => Promise<unknown>>;
-  close(): Promise<void>;
-}
-
-const advertise = "127.0.0.1:1";
-
-async function startEtcd(): Promise<Database> {
-  const etcd = await EtcdCluster.start({ members: 1 });
-  const { endpoints, members } = etcd;
-  const call = async (method: string, request: object): Promise<object> => {
-    const body = JSON.stringify(request);
-    const response = await fetch(`http://${endpoints[0]}/v3/kv/${method}`, {
-      method: "POST",
-      body,
-    });
-    expect(response.status).toBe(200);
-    return (await response.json()) as object;
-  };
-  return {
-    flagsOf: (name) => ["--etcd-endpoints", endpoints.join(), "--etcd-prefix", `/${name}/`],
-    open: (name, create) => etcdStore({ endpoints, advertise, prefix: `/${name}/`, create }),
-    has: async (name) =>
-      "kvs" in (await call("range", { key: btoa(`/${name}/`), range_end: btoa(`/${name}0`) })),
-    behead: (name) => call("deleterange", { key: btoa(`/${name}/head`) }),
-    async stop() {
-      await members[0]?.kill();
-      return async () => members[0]?.start();
-    },
-    close: () => etcd.close(),
-  };
-}
-
-async function startPostgres(): Promise<Database> {
-  const postgres = await PostgresServer.start();
-  const url = urlOf([postgres], { password: "s3cret" });
-  return {
-    flagsOf: (name) => ["--postgres-url", url, "--postgres-schema", name],
-    open: (schema, create) => postgresStore({ url, advertise, schema, create }),
-    has: async (name) =>
-      (await postgres.sql("select 1 from pg_namespace where nspname = $1", [name])).length > 0,
-    behead: (name) => postgres.sql(`update ${name}.head set state = null`),
-    async stop() {
-      await postgres.stop();
-      return () => postgres.start();
-    },
-    close: () => postgres.close(),
-  };
-}
+import { type Database, startEtcd, startPostgres } from "./databases.ts";
 
 const processes = new Processes();
 afterEach(() => processes.end());

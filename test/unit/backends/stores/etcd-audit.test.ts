@@ -128,7 +128,7 @@ test.each<readonly [string, Readonly<Record<string, Found | undefined>>]>([
   ["/o/garden/fence cannot be read", { "garden/fence": { value: Buffer.from("hello") } }],
   ["/o/staging2 cannot be read", { ...nest("staging/"), staging2: { value: Buffer.of(1) } }],
   [
-    "the value of /o/lease/901 does not match its key",
+    "/o/lease/901 cannot be read: it does not match its key",
     { "lease/901": { value: encodeItem({ type: "lease", lease: LEASE }) } },
   ],
   [
@@ -160,7 +160,7 @@ test.each<readonly [string, Readonly<Record<string, Found | undefined>>]>([
     { "claim/01/1:x/order": claim("x", "order") },
   ],
   [
-    "the value of /o/claim/01/1:x/order/2 does not match its key",
+    "/o/claim/01/1:x/order/2 cannot be read: it does not match its key",
     { "claim/01/1:x/order/2": { value: encodeItem({ type: "clock", clock: 1 }) } },
   ],
   ["lease 900 has the bound 900, which is above the high water 0", { head: head({ changes: [] }) }],
@@ -177,7 +177,7 @@ test("many faults are counted, not listed", () => {
 
 test("a value of a later release is not damage, but a truncated one is", () => {
   const value = headCodec.encode(HEAD);
-  expect(() => audit({ head: { value: value.with(1, 99) } })).toThrow(
+  expect(() => audit({ head: { value: Uint8Array.of(0x92, 99, 0) } })).toThrow(
     expect.objectContaining({
       code: "TSO_WRONG_FORMAT",
       message: expect.stringContaining("format 99"),

@@ -19,7 +19,7 @@ type Call = (id: string) => Promise<unknown>;
 
 /** @param rounds an odd number */
 export async function compareWithAppends(rounds: number): Promise<void> {
-  const brokers = new Brokers(await freePorts(6));
+  const brokers = new Brokers(await freePorts(9));
   const connection = await dial(brokers.servers);
   const results: { readonly ratio: number; readonly line: string }[] = [];
   for (let round = 0; round < rounds; round++) {
@@ -41,6 +41,7 @@ export async function compareWithAppends(rounds: number): Promise<void> {
 async function measureInvoices(brokers: Brokers, stream: string): Promise<number> {
   const backend = await createJetStreamLog({
     connection: { servers: [...brokers.servers] },
+    monitoring: brokers.monitoring,
     stream,
   });
   const leader = await startHost({ backend, node: 1, init: true });

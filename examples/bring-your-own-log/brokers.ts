@@ -15,6 +15,8 @@ type Settings = { readonly cluster?: object; readonly [name: string]: unknown };
 
 export class Brokers {
   readonly servers: readonly string[];
+  /** The URLs of the monitoring ports. */
+  readonly monitoring: readonly string[];
   readonly processes: ChildProcess[] = [];
   readonly #routes: readonly string[];
   readonly #env: NodeJS.ProcessEnv;
@@ -22,13 +24,14 @@ export class Brokers {
   readonly #directory = mkdtempSync(join(tmpdir(), "tsoracle-jetstream-"));
 
   /**
-   * @param ports three for clients, and three for the cluster
+   * @param ports three for clients, three for the cluster, and three for monitoring
    * @param settings further configuration of every server, such as `tls`
    */
   constructor(ports: readonly number[], env = process.env, settings: Settings = {}) {
     const addresses = ports.map((port) => `127.0.0.1:${port}`);
     this.servers = addresses.slice(0, 3);
-    this.#routes = addresses.slice(3);
+    this.#routes = addresses.slice(3, 6);
+    this.monitoring = addresses.slice(6).map((address) => `http://${address}`);
     this.#env = env;
     this.#settings = settings;
     process.once("exit", () => this.stop());
@@ -41,7 +44,7 @@ export class Brokers {
     const config = {
       server_name: `broker-${index}`,
       listen: this.servers[index],
-      // Without this, a power loss can take the acknowledged entries of the last two minutes.
+      http: this.monitoring[index]?.replace("http://", ""),
       jetstream: { store_dir: directory, sync_interval: "always" },
       ...this.#settings,
       cluster: { name: "example", listen: this.#routes[index], routes, ...this.#settings.cluster },
@@ -57,7 +60,7 @@ export class Brokers {
   whileRunning<T>(work: Promise<T>): Promise<T> {
     const exits = this.processes.map(async (child, index): Promise<never> => {
       if (child.exitCode === null) await once(child, "exit");
-      const addresses = `${this.servers[index]} or ${this.#routes[index]}`;
+      const addresses = `${this.servers[index]}, ${this.#routes[index]} or ${this.monitoring[index]}`;
       throw new Error(`nats-server has exited: check whether ${addresses} is already in use`);
     });
     return Promise.race([work, ...exits]);

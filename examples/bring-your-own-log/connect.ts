@@ -4,6 +4,8 @@
  *     --jetstream A,B,C   the JetStream servers, or
  *     --kafka A,B,C       the Kafka brokers, or
  *     --postgres URL      the PostgreSQL primary
+ *     --jetstream-monitoring A,B,C
+ *                         the URLs of the JetStream servers' monitoring ports
  *     --client FILE       further options of that log's client as JSON, such as TLS and SASL
  *     --snapshots NAME    on JetStream, a bucket, `billing` by default; on Kafka, a directory that
  *                         all processes share; on PostgreSQL, a table, `snapshots` by default
@@ -14,6 +16,7 @@ import type { Connection } from "./connections/connection.ts";
 
 export const CONNECTION_FLAGS = {
   jetstream: { type: "string" },
+  "jetstream-monitoring": { type: "string" },
   kafka: { type: "string" },
   postgres: { type: "string" },
   client: { type: "string" },
@@ -23,6 +26,7 @@ export const CONNECTION_FLAGS = {
 
 interface Flags {
   readonly jetstream?: string;
+  readonly "jetstream-monitoring"?: string;
   readonly kafka?: string;
   readonly postgres?: string;
   readonly client?: string;
@@ -43,7 +47,10 @@ export async function connect(flags: Flags): Promise<Connection> {
     snapshots,
     deletesEntries: flags["delete-entries"],
   };
-  if (jetstream) return (await import("./connections/jetstream.ts")).connectJetStream(options);
+  if (jetstream) {
+    const monitoring = flags["jetstream-monitoring"]?.split(",");
+    return (await import("./connections/jetstream.ts")).connectJetStream(options, monitoring);
+  }
   if (kafka) return (await import("./connections/kafka.ts")).connectKafka(options);
   return (await import("./connections/postgres.ts")).connectPostgres(options);
 }

@@ -16,11 +16,13 @@ if (missing !== undefined) {
 const { Brokers, createBucket, createStream, dial } = await import("./brokers.ts");
 process.on("SIGINT", () => process.exit(130));
 process.on("SIGTERM", () => process.exit(143));
-const brokers = new Brokers(await freePorts(6));
+const brokers = new Brokers(await freePorts(9));
 const connection = await brokers.whileRunning(dial(brokers.servers));
 for (const stream of ["billing", "invoices"]) {
   await brokers.whileRunning(createStream(connection, stream));
 }
 await createBucket(connection, "billing-2");
 await connection.close();
-console.log(`export BROKERS=${brokers.servers.join(",")}`);
+console.log(
+  `export BROKERS=${brokers.servers.join(",")} MONITORING=${brokers.monitoring.join(",")}`,
+);

@@ -9,7 +9,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test,
 import { Brokers, createStream, dial } from "../../examples/bring-your-own-log/brokers.ts";
 import { freePorts } from "../../examples/free-ports.ts";
 import { InvoiceService } from "../support/invoice-service.ts";
-import { consumeInvoices } from "../support/jetstream-servers.ts";
+import { consumeInvoices, formatFlags } from "../support/jetstream-servers.ts";
 import { exampleOutput } from "../support/processes/examples.ts";
 import { reservePorts } from "../support/processes/ports.ts";
 import { isMissing, TOOLS_ENV } from "../support/tools.ts";
@@ -39,7 +39,7 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
   let connection: NatsConnection;
 
   beforeAll(async () => {
-    brokers = new Brokers(await freePorts(6), TOOLS_ENV);
+    brokers = new Brokers(await freePorts(9), TOOLS_ENV);
     connection = await dial(brokers.servers);
     await createStream(connection, "ready");
   }, 120_000);
@@ -57,9 +57,10 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
     const child = spawn(process.execPath, args, { env: TOOLS_ENV });
     onTestFinished(() => void child.kill());
     const [line] = await once(createInterface(child.stdout), "line");
-    const local = { servers: line.replace("export BROKERS=", "").split(",") };
+    const [, servers = "", urls = ""] = /^export BROKERS=(\S+) MONITORING=(\S+)$/.exec(line) ?? [];
+    const local = { connection: { servers: servers.split(",") }, monitoring: urls.split(",") };
     for (const names of [{ stream: "billing", snapshots: "billing-2" }, { stream: "invoices" }]) {
-      await (await createJetStreamLog({ connection: local, ...names })).close();
+      await (await createJetStreamLog({ ...local, ...names })).close();
     }
     child.kill();
     expect(await once(child, "exit")).toEqual([143, null]);
@@ -70,7 +71,7 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
   }, async () => {
     for (const name of ["billing", "invoices", "saved"]) await createStream(connection, name);
     const messages = await consumeInvoices(connection);
-    const flags = [`--jetstream=${brokers.servers}`, "--snapshots=saved"];
+    const flags = [...formatFlags(brokers), "--snapshots=saved"];
     const service = new InvoiceService(await reservePorts(6), flags);
     onTestFinished(() => service.stop());
     await service.start();

@@ -19,13 +19,13 @@ class Shop {
   readonly books = new Map<number, unknown>();
   readonly ready = new Set<ChildProcess>();
   readonly #hosts = new Set<ChildProcess>();
-  readonly #servers: string;
+  readonly #addresses: readonly string[];
   leader: ChildProcess | undefined;
   isOpen = true;
   #orders = 0;
 
-  constructor(servers: readonly string[]) {
-    this.#servers = servers.join();
+  constructor({ servers, monitoring }: JetStreamServers) {
+    this.#addresses = [servers.join(), monitoring.join()];
     this.#start(1, "init").once("message", () => {
       for (const node of [2, 3]) this.#start(node);
     });
@@ -59,7 +59,7 @@ class Shop {
   }
 
   #start(node: number, ...flags: readonly string[]): ChildProcess {
-    const args = [`${node}`, this.#servers, ...flags];
+    const args = [`${node}`, ...this.#addresses, ...flags];
     const host = fork(new URL("jetstream-host.ts", import.meta.url), args, {
       execArgv: ["--import", "tsx"],
     });
@@ -93,7 +93,7 @@ test.skipIf(isMissing("nats-server"))(
   "invoices stay dense through every fault",
   { timeout: 900_000 },
   async () => {
-    const brokers = new JetStreamServers(await reservePorts(6), TOOLS_ENV);
+    const brokers = new JetStreamServers(await reservePorts(9), TOOLS_ENV);
     onTestFinished(() => brokers.stop());
     const connection = await dial(brokers.servers);
     onTestFinished(() => connection.close());
@@ -109,7 +109,7 @@ test.skipIf(isMissing("nats-server"))(
       await expect.poll(find, WAIT).toBe(true);
       return index;
     };
-    const shop = new Shop(brokers.servers);
+    const shop = new Shop(brokers);
     const pause = async (child: ChildProcess | undefined, what: string) => {
       expect(child?.kill("SIGSTOP")).toBe(true);
       await shop.progress(`while ${what} is paused`);

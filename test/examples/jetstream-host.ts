@@ -1,13 +1,14 @@
-/** A host of the example in its own process, which answers its parent. Arguments: NODE SERVERS. */
+/** A host of the example in its own process, which answers its parent. Arguments: NODE SERVERS MONITORING. */
 import { createJetStreamLog } from "tsoracle/logs/jetstream";
 import { startHost } from "../../examples/bring-your-own-log/host.ts";
 
 process.on("disconnect", () => process.exit());
-const [node, servers = "", init] = process.argv.slice(2);
+const [node, servers = "", monitoring = "", init] = process.argv.slice(2);
 const report = (message: object) => process.send?.(message);
 const host = await startHost({
   backend: await createJetStreamLog({
     connection: { servers: servers.split(",") },
+    monitoring: monitoring.split(","),
     stream: "billing",
     deletesEntries: true,
   }),

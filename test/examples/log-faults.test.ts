@@ -2,7 +2,7 @@
 import { describe, expect, onTestFailed, onTestFinished, test } from "vitest";
 import { createStream, dial } from "../../examples/bring-your-own-log/brokers.ts";
 import { InvoiceService, PROGRAMS } from "../support/invoice-service.ts";
-import { consumeInvoices, JetStreamServers } from "../support/jetstream-servers.ts";
+import { consumeInvoices, formatFlags, JetStreamServers } from "../support/jetstream-servers.ts";
 import { type LogServers, runFaultSchedule } from "../support/log-faults.ts";
 import { runPlannedStops } from "../support/planned-stops.ts";
 import { formatLogSchema, LOG_SCHEMA } from "../support/postgres/log-schema.ts";
@@ -14,13 +14,13 @@ import { FailoverPair } from "./failover-pair.ts";
 
 describe.runIf(isNightly)("invoices stay dense, and resume in time", { timeout: 900_000 }, () => {
   test.skipIf(isMissing("nats-server"))("on JetStream", async () => {
-    const servers = new JetStreamServers(await reservePorts(6), TOOLS_ENV);
+    const servers = new JetStreamServers(await reservePorts(9), TOOLS_ENV);
     onTestFinished(() => servers.stop());
     const connection = await dial(servers.servers);
     onTestFinished(() => connection.close());
     for (const { log } of PROGRAMS) await createStream(connection, log);
     await createStream(connection, "invoices");
-    const services = await runServices(servers, `--jetstream=${servers.servers}`);
+    const services = await runServices(servers, formatFlags(servers));
     const messages = await consumeInvoices(connection);
     for (const service of services) await service.audit(messages);
   });
@@ -30,7 +30,7 @@ describe.runIf(isNightly)("invoices stay dense, and resume in time", { timeout: 
     onTestFinished(() => servers.close());
     for (const { schema } of PROGRAMS) await servers.primary.sql(formatLogSchema(schema));
     await servers.primary.sql("CREATE TABLE invoices (id bigserial, message json)");
-    const services = await runServices(servers, `--postgres=${servers.url}`);
+    const services = await runServices(servers, [`--postgres=${servers.url}`]);
     const readMessages = async () => {
       const rows = await servers.primary.sql("SELECT message::text FROM invoices ORDER BY id");
       return new Set(rows.map(({ message }) => String(message)));
@@ -46,12 +46,17 @@ describe.runIf(isNightly)(
   { timeout: 900_000 },
   () => {
     test.skipIf(isMissing("nats-server"))("on JetStream", async () => {
-      const servers = new JetStreamServers(await reservePorts(6), TOOLS_ENV);
+      const servers = new JetStreamServers(await reservePorts(9), TOOLS_ENV);
       onTestFinished(() => servers.stop());
       const connection = await dial(servers.servers);
       onTestFinished(() => connection.close());
       await createStream(connection, "billing");
-      await runPods(servers, { type: "jetstream", servers: servers.servers, stream: "billing" });
+      await runPods(servers, {
+        type: "jetstream",
+        servers: servers.servers,
+        monitoring: servers.monitoring,
+        stream: "billing",
+      });
     });
 
     test.skipIf(isMissing("postgres"))("on PostgreSQL", async () => {
@@ -70,10 +75,13 @@ async function runPods(servers: LogServers, log: PodLog): Promise<void> {
   await runPlannedStops(pods, servers, (line) => process.stdout.write(`${line}\n`));
 }
 
-async function runServices(servers: LogServers, flag: string): Promise<readonly InvoiceService[]> {
+async function runServices(
+  servers: LogServers,
+  flags: string[],
+): Promise<readonly InvoiceService[]> {
   const services: InvoiceService[] = [];
   for (const program of PROGRAMS) {
-    const service = new InvoiceService(await reservePorts(6), [flag], program);
+    const service = new InvoiceService(await reservePorts(6), flags, program);
     onTestFinished(() => service.stop());
     onTestFailed(() => void process.stderr.write(`${program.name}:\n${service.output}`));
     await service.start();

@@ -11,7 +11,7 @@ import {
   dial,
 } from "../../examples/bring-your-own-log/brokers.ts";
 import { InvoiceService } from "../support/invoice-service.ts";
-import { consumeInvoices } from "../support/jetstream-servers.ts";
+import { consumeInvoices, formatFlags } from "../support/jetstream-servers.ts";
 import { exampleOutput, nodeOutput } from "../support/processes/examples.ts";
 import { reservePorts } from "../support/processes/ports.ts";
 import { isMissing, TOOLS_ENV } from "../support/tools.ts";
@@ -85,7 +85,7 @@ test.skipIf(isMissing("nats-server"))(
 
 async function startBrokers() {
   const { cert, key } = issue("broker", { by: CA, host: "localhost", hasLoopback: true });
-  const brokers = new Brokers(await reservePorts(6), TOOLS_ENV, {
+  const brokers = new Brokers(await reservePorts(9), TOOLS_ENV, {
     tls: { cert_file: writeFile("cert.pem", cert), key_file: writeFile("key.pem", key) },
     authorization: { user: CLIENT.user, password: CLIENT.pass },
   });
@@ -95,7 +95,7 @@ async function startBrokers() {
   for (const name of ["billing", "invoices"]) await createStream(connection, name);
   for (const name of ["second", "third"]) await createBucket(connection, name);
   const client = writeFile("client.json", JSON.stringify(CLIENT));
-  return { connection, flags: [`--jetstream=${brokers.servers}`, `--client=${client}`] };
+  return { connection, flags: [...formatFlags(brokers), `--client=${client}`] };
 }
 
 function writeFile(name: string, content: string | Uint8Array): string {

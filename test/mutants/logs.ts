@@ -2,6 +2,7 @@ import type { Mutant } from "./mutant.ts";
 
 const jetstream = ["test/process/backends/logs/jetstream.test.ts"] as const;
 const unanswered = ["test/unit/backends/logs/jetstream-unanswered.test.ts"] as const;
+const replicas = ["test/unit/backends/logs/jetstream-servers.test.ts"] as const;
 const postgres = ["test/process/backends/logs/postgres.test.ts"] as const;
 const servers = ["test/process/backends/logs/postgres-servers.test.ts"] as const;
 
@@ -82,6 +83,39 @@ export const LOG_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: unanswered,
+  },
+  {
+    name: "JetStream's flushing is checked on a majority only",
+    edits: [
+      {
+        file: "src/backends/logs/jetstream/servers.ts",
+        find: "? listRunning(group) :",
+        replace: "? [] :",
+      },
+    ],
+    tests: replicas,
+  },
+  {
+    name: "JetStream's flushing is read from another cluster",
+    edits: [
+      {
+        file: "src/backends/logs/jetstream/servers.ts",
+        find: "if (group.name && group.name !== connected.cluster) return true;",
+        replace: "if (group.name) return true;",
+      },
+    ],
+    tests: replicas,
+  },
+  {
+    name: "JetStream's flushing needs no majority while replicas are silent",
+    edits: [
+      {
+        file: "src/backends/logs/jetstream/servers.ts",
+        find: "2 * seen.size > members.length",
+        replace: "seen.size > 0",
+      },
+    ],
+    tests: replicas,
   },
   {
     name: "the PostgreSQL log connects without a time limit",

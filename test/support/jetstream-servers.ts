@@ -9,6 +9,11 @@ import type { LogServers } from "./log-faults.ts";
 
 const PATIENCE = { timeout: 3_000 };
 
+/** Returns the flags with which the example's programs reach `brokers`. */
+export function formatFlags({ servers, monitoring }: Brokers): string[] {
+  return [`--jetstream=${servers}`, `--jetstream-monitoring=${monitoring}`];
+}
+
 export class JetStreamServers extends Brokers implements LogServers {
   readonly count = 3;
 

@@ -112,10 +112,15 @@ async function startPostgres(): Promise<PodLog> {
 }
 
 async function startJetStream(): Promise<PodLog> {
-  const servers = new JetStreamServers(await reservePorts(6), TOOLS_ENV);
+  const servers = new JetStreamServers(await reservePorts(9), TOOLS_ENV);
   onTestFinished(() => servers.stop());
   const connection = await dial(servers.servers);
   onTestFinished(() => connection.close());
   await createStream(connection, "billing");
-  return { type: "jetstream", servers: servers.servers, stream: "billing" };
+  return {
+    type: "jetstream",
+    servers: servers.servers,
+    monitoring: servers.monitoring,
+    stream: "billing",
+  };
 }

@@ -13,7 +13,12 @@ import { waitUntil } from "../invoice-service.ts";
 
 export type PodLog =
   | { readonly type: "postgres"; readonly url: string }
-  | { readonly type: "jetstream"; readonly servers: readonly string[]; readonly stream: string }
+  | {
+      readonly type: "jetstream";
+      readonly servers: readonly string[];
+      readonly monitoring: readonly string[];
+      readonly stream: string;
+    }
   | {
       readonly type: "kafka";
       readonly brokers: readonly string[];

@@ -5,7 +5,7 @@ import { type JetStreamLogOptions, resolveOptions } from "./options.ts";
 import { readStream } from "./read.ts";
 import { checkSettings } from "./settings.ts";
 import { SnapshotBucket } from "./snapshots.ts";
-import { repeatUntilAnswered } from "./unanswered.ts";
+import { isUnansweredByStream, repeatUntilAnswered } from "./unanswered.ts";
 
 /**
  * Opens an existing stream and bucket as the `backend` of `openHostLog`. Call `close()` after you
@@ -16,8 +16,8 @@ import { repeatUntilAnswered } from "./unanswered.ts";
  * While a node replays messages of about 1 MB, a server can disconnect it as a slow consumer, and
  * it then reconnects and continues.
  * @throws OracleError TSO_INVALID_OPTION if the client, the stream or the bucket is missing, or if a
- * setting can lose an entry. Throws an error of the client if no server can be reached, or if
- * JetStream still does not answer 30 seconds after a request has first failed.
+ * setting or a server's version can lose an entry. Throws another error if no server can be reached,
+ * or if JetStream still has no leader 30 seconds after a request has first failed.
  * @category Start here
  */
 export async function createJetStreamLog(
@@ -28,13 +28,15 @@ export async function createJetStreamLog(
   const connection = await openConnection(resolved);
   const bucket = new SnapshotBucket(connection, resolved.snapshots);
   const { authentication, client, streams } = connection;
-  const query = <T>(read: () => Promise<T>) => repeatUntilAnswered(() => authentication.run(read));
   try {
-    await query(() => checkSettings(connection, resolved, bucket.stream));
+    const check = () => checkSettings(connection, resolved, bucket.stream);
+    await repeatUntilAnswered(() => authentication.run(check));
   } catch (error) {
     await connection.nats.close();
     throw error;
   }
+  const useBucket = <T>(request: () => Promise<T>) =>
+    repeatUntilAnswered(() => authentication.run(request), isUnansweredByStream);
   const trim = async (before: number): Promise<void> => {
     // nats-server 2.10 to 2.12 take `seq: 1` to mean the whole stream.
     if (deletesEntries && before > 1) await streams.purge(stream, { seq: before });
@@ -45,8 +47,8 @@ export async function createJetStreamLog(
     location: `the snapshot bucket ${resolved.snapshots} of the stream ${stream}`,
     append: async (bytes) => (await authentication.run(() => client.publish(subject, bytes))).seq,
     read: (from, signal) => readStream(connection, stream, from, signal),
-    saveSnapshot: (position, bytes) => authentication.run(() => bucket.save(position, bytes)),
-    loadSnapshot: () => query(() => bucket.load()),
+    saveSnapshot: (position, bytes) => useBucket(() => bucket.save(position, bytes)),
+    loadSnapshot: () => useBucket(() => bucket.load()),
     trim: (before) => authentication.run(() => trim(before)),
     close: () => connection.nats.close(),
   };

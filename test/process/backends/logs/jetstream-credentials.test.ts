@@ -111,7 +111,7 @@ async function startServer(firstPassword: string) {
       const backend = await createJetStreamLog({
         connection: { servers, ...credentials },
         stream: "billing",
-        acceptSettings: ["num_replicas"],
+        acceptSettings: ["num_replicas", "sync_interval"],
         deletesEntries: true,
       });
       onTestFinished(() => backend.close());

@@ -17,7 +17,8 @@ import type { LogBackend } from "../../../../src/index.ts";
 import { OracleMachine, openHostLog } from "../../../../src/index.ts";
 import * as released from "../../../fixtures/released/0.5.0/log.ts";
 import { expectSharedLog } from "../../../support/host-log/upgrade.ts";
-import { reservePort, reservePorts } from "../../../support/processes/ports.ts";
+import { JetStreamServers } from "../../../support/jetstream-servers.ts";
+import { reservePorts } from "../../../support/processes/ports.ts";
 import { Processes } from "../../../support/processes/server-process.ts";
 import { isMissing, TOOLS_ENV } from "../../../support/tools.ts";
 import { until } from "../../../support/until.ts";
@@ -32,14 +33,19 @@ test.skipIf(isMissing("nats-server"))(
     // By default, servers confirm a new consumer on one route, and announce its subscription on
     // another. A first pull that precedes the announcement is dropped, and the old reader then waits
     // for 30 s or more. A single route keeps the two in order.
-    const brokers = new Brokers(await reservePorts(6), TOOLS_ENV, { cluster: { pool_size: -1 } });
+    const brokers = new Brokers(await reservePorts(9), TOOLS_ENV, { cluster: { pool_size: -1 } });
     onTestFinished(() => brokers.stop());
     const nats = await dial(brokers.servers);
     onTestFinished(() => nats.close());
     const stream = "shared";
     await createStream(nats, stream);
     const connection = { servers: [...brokers.servers] };
-    const backend = await createJetStreamLog({ connection, stream, deletesEntries: true });
+    const backend = await createJetStreamLog({
+      connection,
+      monitoring: brokers.monitoring,
+      stream,
+      deletesEntries: true,
+    });
     onTestFinished(() => backend.close());
     const old = await released.openJetStream(nats, stream, { deletesEntries: true });
     await expectSharedLog([old, backend, old]);
@@ -58,6 +64,35 @@ test.skipIf(isMissing("nats-server"))(
   },
 );
 
+test.skipIf(isMissing("nats-server"))(
+  "a first start survives the loss of the bucket's leader, and the next one does without it",
+  async () => {
+    const brokers = new JetStreamServers(await reservePorts(9), TOOLS_ENV);
+    onTestFinished(() => brokers.stop());
+    const nats = await dial(brokers.servers);
+    onTestFinished(() => nats.close());
+    await createStream(nats, "billing");
+    await brokers.waitUntilHealthy();
+    const { cluster } = await (await jetstreamManager(nats)).streams.info("OBJ_billing");
+    const { servers, monitoring } = brokers;
+    const options = { connection: { servers: [...servers] }, monitoring, stream: "billing" };
+    const backend = await createJetStreamLog(options);
+    onTestFinished(() => backend.close());
+    let killing: Promise<void> | undefined;
+    const saveSnapshot: LogBackend["saveSnapshot"] = async (position, bytes) => {
+      killing ??= brokers.kill(Number(cluster?.leader?.at(-1)));
+      await killing;
+      return backend.saveSnapshot(position, bytes);
+    };
+    const first = { machine: new OracleMachine(), node: 1, init: true };
+    await (await openHostLog({ ...first, backend: { ...backend, saveSnapshot } })).close();
+
+    const next = await createJetStreamLog(options);
+    onTestFinished(() => next.close());
+    expect(await next.loadSnapshot()).toBeDefined();
+  },
+);
+
 describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
   let brokers: Brokers;
   let nats: NatsConnection;
@@ -67,7 +102,7 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
   let stream = "ready";
 
   beforeAll(async () => {
-    brokers = new Brokers(await reservePorts(6), TOOLS_ENV);
+    brokers = new Brokers(await reservePorts(9), TOOLS_ENV);
     nats = await dial(brokers.servers);
     await createStream(nats, stream);
     manager = await jetstreamManager(nats);
@@ -76,7 +111,12 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
 
   async function open(options: Partial<JetStreamLogOptions>) {
     const connection = { servers: [...brokers.servers] };
-    const backend = await createJetStreamLog({ connection, stream, ...options });
+    const backend = await createJetStreamLog({
+      connection,
+      monitoring: brokers.monitoring,
+      stream,
+      ...options,
+    });
     onTestFinished(() => backend.close());
     return backend;
   }
@@ -137,10 +177,11 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
     expect((await readState(`OBJ_${stream}`)).messages).toBe(1);
   });
 
-  test("a snapshot whose last acknowledgement is lost stays readable", async () => {
+  test("a snapshot whose last acknowledgement is lost is saved again, and replaces its first copy", async () => {
     const chunk = (bytes: Buffer) => (/"OBJ_\S+", ?"seq":2/.test(`${bytes}`) ? undefined : bytes);
     const { backend } = await createBehindProxy(() => ({ responses: { chunk } }));
-    await expect(backend.saveSnapshot(1, ENTRY)).rejects.toThrow();
+    await backend.saveSnapshot(1, ENTRY);
+    expect(await readState(`OBJ_${stream}`)).toMatchObject({ messages: 2, last_seq: 4 });
     expect(await backend.loadSnapshot()).toEqual(Buffer.from(ENTRY));
   });
 
@@ -246,35 +287,55 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
     expect(message).toContain("num_replicas of OBJ_unsafe is 1, but must be at least 3");
   });
 
-  test("one server with TLS and a password works once num_replicas is accepted", async () => {
-    const connection = await startSecureServer();
+  test("a start is refused unless the ports show every running replica", async () => {
+    await create();
+    const [first = "", second = ""] = brokers.monitoring;
+    const failures = await Promise.all(
+      [undefined, [first, `${first}/`, `${first}/varz`], [first, second]].map((monitoring) =>
+        open({ monitoring }).catch(String),
+      ),
+    );
+    expect(failures).toEqual([
+      expect.stringContaining("sync_interval of broker-0, broker-1, broker-2 is unknown"),
+      expect.stringContaining("sync_interval of broker-1, broker-2 is unknown"),
+      expect.stringContaining("sync_interval of broker-2 is unknown"),
+    ]);
+    await open({ monitoring: undefined, acceptSettings: ["sync_interval"] });
+  });
+
+  test("one default server with TLS and a password works once its settings are accepted", async () => {
+    const { connection, monitoring } = await startSecureServer();
     const single = await until("it listens", () => connect(connection).catch(() => undefined));
     onTestFinished(() => single.close());
     const { streams } = await jetstreamManager(single);
     await streams.add({ name: "ORDERS", subjects: ["orders.*"], deny_delete: true });
     await new Objm(single).create("ORDERS");
-    const options = { connection, stream: "ORDERS", subject: "orders.numbers" };
-    await expect(open(options)).rejects.toThrow("num_replicas");
-    const backend = await open({ ...options, acceptSettings: ["num_replicas"] });
+    const options = { connection, monitoring, stream: "ORDERS", subject: "orders.numbers" };
+    await expect(open(options)).rejects.toThrow(/num_replicas.*sync_interval of \w+ is a duration/);
+    const backend = await open({ ...options, acceptSettings: ["num_replicas", "sync_interval"] });
     await expectSharedLog([backend, backend]);
   });
 });
 
 /** Returns the settings with which a client can connect. */
-async function startSecureServer(): Promise<JetStreamLogOptions["connection"]> {
+async function startSecureServer() {
   const processes = new Processes();
   onTestFinished(() => processes.end());
   const directory = processes.directory();
   const { cert, key } = issue("nats", { host: "localhost", hasLoopback: true });
   writeFileSync(join(directory, "cert.pem"), cert);
   writeFileSync(join(directory, "key.pem"), key);
-  const port = await reservePort();
-  const flags = `-js -sd . -a 127.0.0.1 -p ${port} --user billing --pass secret --tls --tlscert cert.pem --tlskey key.pem`;
+  const [port, httpPort] = await reservePorts(2);
+  const flags = `-js -sd . -a 127.0.0.1 -p ${port} -m ${httpPort} --user billing --pass secret --tls --tlscert cert.pem --tlskey key.pem`;
   const child = spawn("nats-server", flags.split(" "), {
     cwd: directory,
     env: TOOLS_ENV,
     stdio: "ignore",
   });
   onTestFinished(() => void child.kill("SIGKILL"));
-  return { servers: `127.0.0.1:${port}`, user: "billing", pass: "secret", tls: { ca: `${cert}` } };
+  const login = { user: "billing", pass: "secret", tls: { ca: `${cert}` } };
+  return {
+    connection: { servers: `127.0.0.1:${port}`, ...login },
+    monitoring: [`http://127.0.0.1:${httpPort}`],
+  };
 }

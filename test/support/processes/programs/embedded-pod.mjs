@@ -104,8 +104,13 @@ async function openBackend(place) {
   }
   if (place.type === "jetstream") {
     const { createJetStreamLog } = await import(entry);
-    const connection = { servers: place.servers };
-    return createJetStreamLog({ connection, stream: place.stream, deletesEntries: true });
+    const { servers, monitoring, stream } = place;
+    return createJetStreamLog({
+      connection: { servers },
+      monitoring,
+      stream,
+      deletesEntries: true,
+    });
   }
   const { createKafkaLog } = await import(entry);
   const { brokers, topic, snapshots } = place;

@@ -79,7 +79,8 @@ async function openBackend(): Promise<LogBackend> {
   if (jetstream) {
     const { createJetStreamLog } = await import("tsoracle/logs/jetstream");
     const connection = { servers: jetstream.split(",") };
-    return createJetStreamLog({ connection, stream: EMBEDDED.log, deletesEntries });
+    const monitoring = flags["jetstream-monitoring"]?.split(",");
+    return createJetStreamLog({ connection, monitoring, stream: EMBEDDED.log, deletesEntries });
   }
   if (kafka && snapshots) {
     const { createKafkaLog } = await import("tsoracle/logs/kafka");

@@ -23,6 +23,9 @@ test.for<Mistake>([
 test.for<Mistake>([
   ["connection", "nats-1:4222"],
   ["connection", { servers: [] }],
+  ["monitoring", "http://nats-1:8222"],
+  ["monitoring", ["nats-1:8222"]],
+  ["monitoring", [undefined]],
   ["stream", undefined],
   ["subject", "billing.>"],
   ["snapshots", "/var/snapshots"],
@@ -32,3 +35,11 @@ test.for<Mistake>([
   const options = { connection: { servers: "nats-1:4222" }, stream: "billing", [option]: value };
   expect(() => resolveJetStream(options)).toThrow(`TSO_INVALID_OPTION: ${option}`);
 });
+
+test.for(["nats://root:SECRET@a:1", "http://root:SECRET/x@a:1", "http://root:1/SECRET@a:1"])(
+  "the monitoring URL %s is refused without its password",
+  (url) => {
+    const options = { connection: { servers: "a:1" }, stream: "billing", monitoring: [url] };
+    expect(() => resolveJetStream(options)).toThrow(/^(?!.*SECRET).*monitoring\[0\]/);
+  },
+);

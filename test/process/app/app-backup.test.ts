@@ -12,6 +12,7 @@ import { silentLogger } from "../../../src/lib/base/logger.ts";
 import type { RestoreSink, SnapshotView, StateMachine } from "../../../src/log.ts";
 import { logDriver } from "../../../src/oracle/drivers/log.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
+import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { PaxosNode } from "../../../src/paxos/node/node.ts";
 import { openWal } from "../../../src/paxos/storage/wal.ts";
 import { MemoryNetwork } from "../../../src/paxos/transport/memory.ts";
@@ -19,6 +20,7 @@ import { importState } from "../../../src/recovery/import.ts";
 import { OracleServer } from "../../../src/server/server.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { machines } from "../../support/ledger-machines.ts";
+import { backupOf } from "../../support/oracle/backup.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 
 /** A hand-written machine that stores its commands, and allows only one open view. */
@@ -95,7 +97,7 @@ test("a follower's backup under load is consistent, and starts a cluster that ca
   await Promise.all(old.map((node) => node.close()));
 
   const file = path("one");
-  const exact = await restoreBackup({ file, directory: path("exact"), sequences: {} });
+  const exact = await restoreBackup({ file, directory: path("exact"), skip: 0 });
   await restoreBackup({ file, directory: path("new"), sequences: { invoices: last + 1n } });
   const first = await start({ directory: path("new"), id: 1, peers: `1=${addresses[3]}` });
   const numbers = await first.read(({ ledger }) => [...ledger.invoices.values()].map(Number));
@@ -136,6 +138,8 @@ test("import restores all machines, and invalid requests change nothing", async 
     [{ sequences: { invoices: 5 } }, "TSO_INVALID_OPTION"],
     [{ sequences: new Map([["invoices", 5n]]) }, "TSO_INVALID_OPTION"],
     [{ sequences: { Invoices: 5n } }, "TSO_INVALID_ARGUMENT"],
+    [{ sequences: {} }, "TSO_INVALID_ARGUMENT"],
+    [{ sequences: { invoices: 1n } }, "TSO_INVALID_ARGUMENT"],
     [{ skip: 1, file: path("cut") }, "TSO_WRONG_FORMAT"],
     [{ skip: 1, file: path("missing") }, "TSO_STORAGE"],
     [{ skip: 1, directory: path("old") }, "TSO_WRONG_FORMAT"],
@@ -145,7 +149,13 @@ test("import restores all machines, and invalid requests change nothing", async 
   for (const [options, code] of refused) {
     await expect(restoreBackup({ file, directory, ...options })).rejects.toMatchObject({ code });
   }
-  expect((await runInProcess(["import", file, "--data-dir", directory])).code).toBe(2);
+  await expect(restoreBackup({ file, directory, sequences: {} })).rejects.toThrow(
+    /"invoices".* specify allowUnlistedKeys/,
+  );
+  for (const statement of [[], ["--nothing-is-missing"]]) {
+    const args = ["import", file, "--data-dir", directory, ...statement];
+    expect((await runInProcess(args)).code).toBe(2);
+  }
   const unused = `127.0.0.1:${await reservePorts(1)}`;
   for (const target of [
     ["--endpoints", unused],
@@ -172,7 +182,7 @@ test("import restores all machines, and invalid requests change nothing", async 
   expect(await (await start({ directory })).machines.ledger.issue({ order: "c" })).toBe(20n);
 });
 
-test("the backup of a hand-assembled node names the channels that it leaves out", async () => {
+test("a hand-assembled node refuses a backup, which would lack its other machines", async () => {
   const path = createRoot();
   const oracle = new OracleMachine();
   await using log = await PaxosNode.start({
@@ -185,13 +195,17 @@ test("the backup of a hand-assembled node names the channels that it leaves out"
   const driver = logDriver({ log: channel(log, "oracle"), machine: oracle });
   const logStatus = () => log.status();
   await using server = await OracleServer.start({ driver, logStatus, listen: "127.0.0.1:0" });
-  const { stdout } = await runInProcess([
-    "backup",
-    path("file"),
-    "--endpoints",
-    `${server.address}`,
-  ]);
-  expect(stdout).toMatch(/^warning: .* leaves out notes$/m);
+  const endpoints = ["--endpoints", `${server.address}`];
+  expect(await runInProcess(["backup", path("file"), ...endpoints])).toMatchObject({
+    code: 3,
+    stderr: expect.stringMatching(/notes.*startNode/),
+  });
+  expect(readdirSync(path(""))).toEqual(["data"]);
+});
+
+test("restoreBackup refuses a file that contains only an oracle", async () => {
+  const path = createRoot();
+  writeFileSync(path("file"), await backupOf(new OracleTables(), Date.now()));
   await expect(
     restoreBackup({ file: path("file"), directory: path("new"), skip: 1 }),
   ).rejects.toMatchObject({ code: "TSO_WRONG_FORMAT" });
@@ -276,7 +290,7 @@ test.each([
     }
     await old.backup(path("backup"));
     await old.close();
-    await restoreBackup({ file: path("backup"), directory: path("restored"), sequences: {} });
+    await restoreBackup({ file: path("backup"), directory: path("restored"), skip: 0 });
     for (const name of ["new", "full", "restored"]) {
       const node = await start({ directory: path(name), init: name === "new", oracle: { limits } });
       expect(await node.machines.ledger.issue({ order: "b", key: "b" })).toBe(1n);

@@ -55,7 +55,9 @@ test("a running server imports an export with a higher epoch, and its sequences 
   const file = join(processes.directory(), "export");
   writeFileSync(file, Buffer.concat([...exportBytes(tables, 0)]));
   const { address } = await serve();
-  expect(await runInProcess(["import", file, "--endpoints", address])).toMatchObject({ code: 0 });
+  expect(
+    await runInProcess(["import", file, "--nothing-is-missing", "--endpoints", address]),
+  ).toMatchObject({ code: 0 });
   expect(await seq(["init", "invoices", "--first", "1"], address)).toMatchObject({ code: 3 });
   expect(await seq(["next", "invoices"], address)).toMatchObject({ stdout: "42\n" });
 });

@@ -71,21 +71,14 @@ test("a single server is restored from a backup, above what it granted later", a
   expect(existsSync(directory)).toBe(false);
 
   writeFileSync(records, "key\tnext\ninvoices\t5\n");
-  const low = await run(
-    "import",
-    file,
-    "--data-dir",
-    inNew("low"),
-    "--sequences",
-    records,
-    "--json",
-  );
-  expect(JSON.parse(low.stdout).warnings).toContainEqual(
-    expect.stringMatching(/^"invoices" .* 5, .* 7\./),
-  );
+  expect(await restore("--sequences", records)).toMatchObject({
+    code: 2,
+    stderr: expect.stringMatching(/"orders".*"invoices" \(5, .* 7\).*--allow-unlisted-keys/),
+  });
+  expect(existsSync(directory)).toBe(false);
 
   writeFileSync(records, "key\tnext\ninvoices\t12\nnew\t4\n");
-  const restored = await restore("--sequences", records);
+  const restored = await restore("--sequences", records, "--allow-unlisted-keys");
   expect(restored).toMatchObject({ code: 0, stderr: "" });
   expect(restored.stdout).toContain(
     'raised (1):\n  "invoices" from 7 to 12\nnew (1):\n  "new" begins at 4\nnot in the list (1):\n  "orders" continues at 3\n',
@@ -147,7 +140,7 @@ test("a backup goes through pipes completely, or the command fails", async () =>
   });
   const saved = await shell('"$@" backup - --json > saved');
   expect(JSON.parse(saved.stderr).bytes).toBe(readFileSync(join(cwd, "saved")).length);
-  const copied = '"$@" import <("$@" export - --data-dir new) --data-dir copy';
+  const copied = '"$@" import <("$@" export - --data-dir new) --data-dir copy --nothing-is-missing';
   expect(await shell(copied)).toMatchObject({ code: 0 });
   const claims = [...(await readFileDirectory({ directory: join(cwd, "copy") })).claims.claims()];
   expect(claims).toMatchObject([{ key: "invoices", name: "order-1", first: 0n }]);

@@ -129,21 +129,19 @@ for (const [kind, start] of [
       };
     }
 
-    test("import and recover advise an --above that covers a stored clock that is ahead", async () => {
+    test("import and recover allow for a stored clock that is ahead", async () => {
       const { run, serve } = open("ahead");
       const tables = new OracleTables();
       tables.change({ type: "clock", clock: Date.now() + HOUR_MS });
       const file = join(processes.directory(), "backup");
       writeFileSync(file, await backupOf(tables, Date.now()));
-      const advice = /--above (\d+)/;
-      expect((await run("import", file, "--skip", "0")).stdout).toMatch(advice);
-      expect((await run("recover", "--sequences", writeList("a\t1\n"))).stdout).toMatch(advice);
-
-      const [, above = ""] = advice.exec((await run("recover")).stdout) ?? [];
-      const { warnings } = parse(await run("recover", "--skip", "1", "--above", above, "--json"));
-      expect(warnings.join()).not.toMatch(advice);
+      const covered = Date.now() + HOUR_MS + 300_000;
+      const imported = parse(await run("import", file, "--skip", "0", "--json"));
+      expect(imported.highWater).toBeGreaterThan(covered);
+      const recovered = parse(await run("recover", "--skip", "1", "--json"));
+      expect(recovered.highWater).toBeGreaterThan(covered);
       const first = await withClient(await serve(), (client) => client.getTs());
-      expect(physicalMsOf(first)).toBeGreaterThan(Date.now() + HOUR_MS + 300_000);
+      expect(physicalMsOf(first)).toBeGreaterThan(covered);
     });
 
     test("a store stays blocked through every mistake, and a waiting server then resumes", async () => {
@@ -181,7 +179,7 @@ for (const [kind, start] of [
       expectUsageError(await runInProcess(["import", copy, ...elsewhere]), ["--sequences"]);
       await runInProcess(["init", ...elsewhere]);
       await runInProcess(["export", plain, ...elsewhere]);
-      expect(await run("import", plain)).toMatchObject({
+      expect(await run("import", plain, "--nothing-is-missing")).toMatchObject({
         code: 1,
         stderr: expect.stringContaining("tsoracle recover"),
       });
@@ -190,6 +188,7 @@ for (const [kind, start] of [
 
       const recover = (text: string) => run("recover", "--json", "--sequences", writeList(text));
       expectUsageError(await recover("invoices\t12\n"), ['"orders"', "--allow-unlisted-keys"]);
+      expectUsageError(await recover("invoices\t4\norders\t2\n"), ['"invoices" (4, ']);
       expectUsageError(await recover("Invoices\t12\norders\t2\n"), ["Invoices"]);
       expect(await blocked()).toBe(reason);
       expect(await list()).toBe("invoices\t0\t5\norders\t0\t2\n");
@@ -250,7 +249,7 @@ for (const [kind, start] of [
         stderr: expect.stringContaining("had no state"),
       });
       await recover("--sequences", writeList("a\t42\n"), "--allow-unlisted-keys");
-      await recover("--sequences", writeList("a\t1\nb\t1\n"));
+      await recover("--sequences", writeList("a\t1\nb\t1\n"), "--allow-unlisted-keys");
       expect(await recover("--nothing-is-missing")).not.toContain("warning");
       expect(await list()).toBe("a\t39\t42\nb\t6\t7\n");
       expect(await recover("--skip", "10")).toContain("another run skips 10 more");

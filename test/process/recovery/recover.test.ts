@@ -1,5 +1,5 @@
 /** `tsoracle recover`: two of three disks are lost, and the cluster continues from the third. */
-import { chownSync, cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { chownSync, cpSync, existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { OracleClient } from "../../../src/client/index.ts";
@@ -172,15 +172,24 @@ test.skipIf(process.getuid?.() !== 0)("root makes no files that the node cannot 
 
 test("a list from Windows, with keys that the disk lacks and without some that it has", async () => {
   const file = fileOf(["orders\t1000000\r\n", "only there\t7\r\n"], "\ufeffkey\tnext\r\n");
-  const { code, stdout, stderr } = await recover(copy(), "--sequences", file, "--json");
+  const { code, stdout, stderr } = await recover(
+    copy(),
+    "--sequences",
+    file,
+    "--json",
+    "--allow-unlisted-keys",
+  );
   expect(code, stderr).toBe(0);
   expect(JSON.parse(stdout)).toMatchObject({ sequences: 4, raised: 1, created: 1, unlisted: 2 });
 });
 
-test("a listed value that the disk disproves is a warning", async () => {
-  const { code, stdout } = await recover(copy(), "--sequences", fileOf(["orders\t0\n"]), "--json");
-  expect(code).toBe(0);
-  expect(JSON.parse(stdout).warnings).toContainEqual(expect.stringMatching(/^"orders" .* 0,/));
+test("a list that is too low, or omits sequences, is refused", async () => {
+  const directory = copy();
+  expect(await recover(directory, "--sequences", fileOf(["orders\t0\n"]))).toMatchObject({
+    code: 2,
+    stderr: expect.stringMatching(/"invoices".*"orders" \(0, /),
+  });
+  expect(existsSync(join(directory, "before-recovery"))).toBe(false);
 });
 
 test("a second run only raises, in the same cluster, and counts --skip from the same values", async () => {
@@ -205,13 +214,19 @@ test("a second run only raises, in the same cluster, and counts --skip from the 
   const first = await run(...misspelt, "--allow-similar-keys");
   expect(first.keys).toMatchObject({ created: ["Orders"], unlisted: expect.arrayContaining(KEYS) });
 
-  const second = await run("--sequences", fileOf(["orders\t500000\n"]), "--skip", "10");
+  const second = await run(
+    "--sequences",
+    fileOf(["orders\t500000\n"]),
+    "--skip",
+    "10",
+    "--allow-unlisted-keys",
+  );
   expect(second).toMatchObject({
     cluster: first.cluster,
     keys: { raised: ["orders"], created: [] },
     frontierLease: { boundMs: first.frontierLease.boundMs },
   });
-  await run("--sequences", fileOf(["orders\t7\n"]), "--skip", "25");
+  await run("--sequences", fileOf(["orders\t7\n"]), "--skip", "25", "--allow-unlisted-keys");
   expect(await next()).toEqual({
     Orders: 500_010n,
     orders: 500_000n,
@@ -223,7 +238,7 @@ test("a second run only raises, in the same cluster, and counts --skip from the 
   await node.serving();
   expect((await nextValues()).get("orders")).toBe(500_000n);
   await node.stop();
-  await run("--sequences", fileOf(["orders\t600000\n"]));
+  await run("--sequences", fileOf(["orders\t600000\n"]), "--allow-unlisted-keys");
   expect((await next())["orders"]).toBe(600_000n);
 });
 

@@ -41,7 +41,7 @@ test("a client refuses the sequences that a restore set too low, and continues t
 
   writeFileSync(inRoot("next.tsv"), "key\tnext\nlisted\t3\nlisted and lost\t2\n");
   const restore = ["--data-dir", inRoot("new"), "--sequences", inRoot("next.tsv")];
-  await run("import", inRoot("backup"), ...restore);
+  await run("import", inRoot("backup"), ...restore, "--allow-unlisted-keys");
   await serve(inRoot("new"), address);
 
   expect(await next("listed", "before")).toBe(1n);

@@ -4,14 +4,22 @@
  * Inputs are also wrapped in a valid record, because its checksums would reject nearly all of them.
  */
 import { ok } from "node:assert";
-import { type Base, baseCodec, decodeBase, encodeBase } from "../src/app/archive/files/bases.ts";
+import {
+  type Base,
+  baseCodec,
+  decodeBase,
+  decodeGrants,
+  encodeBase,
+} from "../src/app/archive/files/bases.ts";
 import {
   decodeSegment,
   encodeRecord,
   formatSegmentName,
 } from "../src/app/archive/files/segments.ts";
+import { pageCodec, supplementCodec } from "../src/app/archive/files/supplement.ts";
 import { formatRanges } from "../src/app/archive/files/time-ranges.ts";
 import { applyArchive } from "../src/app/archive/reading/freshest.ts";
+import { listOutdated } from "../src/app/archive/reading/outdated.ts";
 import { toChange } from "../src/app/feed/changes.ts";
 import { OracleError } from "../src/lib/base/errors.ts";
 import { decodeFrameBody, decodeFrameHead, encodeFrame } from "../src/lib/disk/frame.ts";
@@ -57,8 +65,13 @@ const base: Base = {
   throughMs: 2_000,
   machines: [{ name: "m", seed, from: after, through: after, files, consumers }],
 };
+const history = { archiveId: "archive", origins: [], runningMs: 1_000, unfedRounds: 0 };
+const handWritten = [{ name: "vouchers", changedAt: 2, sinceMs: 1_500 }];
+const supplement = { entry: 3, handWritten, sequenceCount: 1 };
+const page = pageCodec.encode([{ key: "tickets", first: 0n, next: 5n }]);
 const rangeFile: number[] = [];
-for await (const chunk of encodeBase(base)) rangeFile.push(...chunk);
+for await (const chunk of encodeBase({ ...base, history, supplement }, [page]))
+  rangeFile.push(...chunk);
 
 const nonce = Buffer.from("tsoracle-archive");
 const emptyRecord = encodeRecord({ seed, after, items: [] });
@@ -71,6 +84,8 @@ await main({
   corpus: [
     ...items,
     baseCodec.encode(base),
+    supplementCodec.encode(supplement),
+    page,
     new Uint8Array(rangeFile),
     itemCodec.encode({ type: "migration", version: 2 }),
     emptyRecord,
@@ -83,6 +98,11 @@ await main({
   ],
   run: async (bytes) => {
     unlessWrongFormat(() => decodeBase(bytes));
+    unlessWrongFormat(() => decodeGrants(bytes));
+    checkDecoder(pageCodec, bytes);
+    if (checkDecoder(supplementCodec, bytes) !== "refused") {
+      listOutdated(base, [{ ...base, supplement: supplementCodec.decode(bytes) }], "the backup");
+    }
     if (checkDecoder(baseCodec, bytes) !== "refused") formatRanges([baseCodec.decode(bytes)]);
     const withMeta = encodeFrame(
       { ...head, ops: [], meta: bytes },

@@ -4,6 +4,7 @@ const tests = ["test/unit/app/archive/archive.property.test.ts"] as const;
 const model = ["test/sim/app/life.test.ts"] as const;
 const examples = ["test/unit/app/archive/keeper.test.ts"] as const;
 const clocks = ["test/unit/app/archive/clocks.test.ts"] as const;
+const supplement = ["test/unit/app/archive/supplement.test.ts"] as const;
 const histories = ["test/unit/app/archive/histories.test.ts"] as const;
 
 export const ARCHIVE_MUTANTS: readonly Mutant[] = [
@@ -368,5 +369,89 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: examples,
+  },
+  {
+    name: "supplement: a grant is not listed",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/writing/supplement-recorder.ts",
+        find: "if (state !== undefined) this.#raise(key, state);",
+        replace: "",
+      },
+    ],
+    tests: supplement,
+  },
+  {
+    name: "supplement: a changed page is saved as it was",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/writing/supplement-recorder.ts",
+        find: "page.bytes = undefined;",
+        replace: "",
+      },
+    ],
+    tests: supplement,
+  },
+  {
+    name: "supplement: the changes in a snapshot are overlooked",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/writing/supplement-recorder.ts",
+        find: "hiddenThrough > this.#entry",
+        replace: "false",
+      },
+    ],
+    tests: supplement,
+  },
+  {
+    name: "supplement: a close takes no base of a hand-written machine",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/writing/run.ts",
+        find: "isLast && isOutdated(this.#base)",
+        replace: "false",
+      },
+    ],
+    tests: supplement,
+  },
+  {
+    name: "supplement: one accepted machine excuses all",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/reading/outdated.ts",
+        find: "if (refused.length === 0) return",
+        replace: "if (acceptOutdated.length > 0) return",
+      },
+    ],
+    tests: supplement,
+  },
+  {
+    name: "supplement: a hand-written machine's lost commands stop no cluster",
+    breaks: ["outdated"],
+    edits: [
+      {
+        file: "src/app/archive/planning/evidence.ts",
+        find: "listChangedAfter(base.supplement, appliedThrough).length > 0",
+        replace: "false",
+      },
+    ],
+    tests: supplement,
+  },
+  {
+    name: "supplement: the lost numbers of getSeq stop no cluster",
+    breaks: ["outdated"],
+    edits: [
+      {
+        file: "src/app/archive/writing/data-check.ts",
+        find: ", grants]);",
+        replace: "]);",
+      },
+    ],
+    tests: supplement,
   },
 ];

@@ -1,10 +1,16 @@
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { type Base, decodeBase, encodeBase } from "../../../../src/app/archive/files/bases.ts";
+import {
+  type Base,
+  decodeBase,
+  decodeGrants,
+  encodeBase,
+} from "../../../../src/app/archive/files/bases.ts";
 import { decodeSegment, encodeRecord } from "../../../../src/app/archive/files/segments.ts";
+import { pageCodec } from "../../../../src/app/archive/files/supplement.ts";
 import { toChange } from "../../../../src/app/feed/changes.ts";
-import { lossCodec } from "../../../../src/machine/losses.ts";
+import { type IssuedSequence, lossCodec } from "../../../../src/machine/losses.ts";
 import { originRowCodec } from "../../../../src/machine/origins.ts";
 import { DEFINITION } from "../../../support/app-replica.ts";
 import { fromHex, toHex } from "../../../support/decoding.ts";
@@ -17,9 +23,13 @@ function readFixture(name: string): string {
   return readFileSync(file, "utf8").replaceAll("\n", "");
 }
 
-async function encode(base: Base): Promise<Uint8Array> {
+async function encode(base: Base, pages: readonly IssuedSequence[][] = []): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
-  for await (const chunk of encodeBase(base)) chunks.push(chunk);
+  for await (const chunk of encodeBase(
+    base,
+    pages.map((page) => pageCodec.encode(page)),
+  ))
+    chunks.push(chunk);
   return Buffer.concat(chunks);
 }
 
@@ -85,6 +95,20 @@ test("a range file with a history is read, and written identically", async () =>
   expect(toHex(await encode(base))).toBe(hex);
 });
 
+test("a range file with a supplement is read, and written identically", async () => {
+  const handWritten = [{ name: "vouchers", changedAt: 33, sinceMs: 1_800_000_002_000 }];
+  const supplement = { entry: 35, handWritten, sequenceCount: 2 };
+  const base = { ...decodeBase(fromHex(readFixture("archive-range-history.hex"))), supplement };
+  const pages = [
+    [{ key: "tickets", first: 0n, next: 5n }],
+    [{ key: "é", first: 7n, next: 2n ** 63n }],
+  ];
+  const hex = readFixture("archive-range-supplement.hex");
+  expect(decodeBase(fromHex(hex))).toEqual(base);
+  expect(decodeGrants(fromHex(hex))).toEqual(pages.flat());
+  expect(toHex(await encode(base, pages))).toBe(hex);
+});
+
 test("the origin of a cluster is read, and written identically", () => {
   const row = { ...origin, from: position, consumers: ["email"] };
   expect(originRowCodec.decode(fromHex(readFixture("origin.hex")))).toEqual(row);
@@ -128,6 +152,29 @@ property(
     const bytes = await encode(written);
     expect(decodeBase(bytes)).toEqual(written);
     expect(() => decodeBase(bytes.subarray(0, length % bytes.length))).toThrow("TSO_WRONG_FORMAT");
+  }),
+);
+
+const supplement = fc.record({
+  entry: fc.maxSafeNat(),
+  handWritten: fc.array(fc.record({ name, changedAt: fc.maxSafeNat(), sinceMs: fc.nat() })),
+  sequenceCount: fc.nat(),
+});
+const number = fc.bigInt(0n, 2n ** 64n - 1n);
+const pages = fc.array(
+  fc.array(fc.record({ key: fc.string({ unit: "grapheme" }), first: number, next: number })),
+);
+
+property(
+  "a supplement and its pages are read as they were written, and refused if they are truncated",
+  fc.asyncProperty(base, history, supplement, pages, fc.nat(), async (...values) => {
+    const [plain, history, supplement, pages, length] = values;
+    const written = { ...plain, history, supplement };
+    const bytes = await encode(written, pages);
+    expect(decodeBase(bytes)).toEqual(written);
+    expect(decodeGrants(bytes)).toEqual(pages.flat());
+    const truncated = bytes.subarray(0, length % bytes.length);
+    expect(() => decodeGrants(truncated)).toThrow("TSO_WRONG_FORMAT");
   }),
 );
 

@@ -1,0 +1,254 @@
+/** What an archive knows of `getSeq` and of hand-written machines, neither of which has a feed. */
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { listBases } from "../../../../src/app/archive/files/base-list.ts";
+import { parsePoint } from "../../../../src/app/archive/planning/points.ts";
+import {
+  applyFreshest,
+  compareWithDisk,
+  type RestoreChoices,
+} from "../../../../src/app/archive/reading/freshest.ts";
+import { readGrants } from "../../../../src/app/archive/reading/numbers.ts";
+import { formatCursor } from "../../../../src/machine/feed.ts";
+import type { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
+import { ARCHIVE, copyArchive, listChanges } from "../../../support/disk/archives.ts";
+import { stall } from "../../../support/disk/archiving-cluster.ts";
+import { STOPPED, start } from "../../../support/disk/rollbacks.ts";
+import { property } from "../../../support/property.ts";
+
+type Run = Awaited<ReturnType<typeof start>>;
+
+const OUTDATED = /machine raw is hand-written.*--accept-outdated raw/;
+const ALONE = { nodes: 1, archivers: [1] };
+
+async function restore(disks: readonly FaultyDisk[], options: RestoreChoices = {}) {
+  const copies = await Promise.all(disks.map(copyArchive));
+  return applyFreshest(
+    copies.map((disk) => ({ disk, root: ARCHIVE })),
+    options,
+  );
+}
+
+async function readBases({ volumeOf }: Run, id = 1) {
+  return (await listBases(volumeOf(id), ARCHIVE)).bases;
+}
+
+/** Runs a command of the hand-written machine, and returns its entry. */
+async function propose({ cluster }: Run): Promise<number> {
+  const outcome = await cluster.node(await cluster.serves()).machines.raw.propose(Uint8Array.of(1));
+  return outcome.type === "applied" ? outcome.slot : expect.fail(outcome.type);
+}
+
+async function reboot(run: Run): Promise<void> {
+  run.cluster.kill(1);
+  await run.boot();
+}
+
+async function takeTickets({ cluster }: Run, count: number, key = "tickets"): Promise<bigint> {
+  return (await cluster.node(1).oracle.getSeq(key, count)).start;
+}
+
+const key = fc.constantFrom("x", "y", "z");
+const step = fc.oneof(
+  fc.record({ type: fc.constantFrom("getSeq", "command"), key }),
+  fc.record({ type: fc.constantFrom("hand-written", "snapshot", "crash", "close", "wait") }),
+);
+
+property(
+  "an archive has every number, and has a hand-written machine's commands or refuses",
+  fc.asyncProperty(fc.array(step, { minLength: 4, maxLength: 16 }), async (steps) => {
+    await using run = await start(ALONE);
+    const { cluster } = run;
+    const issued = new Map<string, bigint>();
+    const granted = new Set<string>();
+    let lastEntry = 0;
+    const expectComplete = async (options?: RestoreChoices) => {
+      const { tables, application, archived } = await restore([run.volumeOf(1)], options);
+      for (const [key, last] of issued) expect(tables.sequence(key)?.next).toBe(last + 1n);
+      expect(archived.unrecorded).toEqual([]);
+      return application.entry;
+    };
+    for (const each of steps) {
+      if ("key" in each) {
+        const isGrant = each.type === "getSeq";
+        issued.set(each.key, await (isGrant ? takeTickets(run, 1, each.key) : run.issue(each.key)));
+        if (isGrant) granted.add(each.key);
+      } else if (each.type === "hand-written") {
+        lastEntry = await propose(run);
+      } else if (each.type === "snapshot") {
+        await cluster.node(1).log.snapshot({ deadlineMs: 1_000 });
+      } else if (each.type === "wait") {
+        await cluster.pass(500);
+      } else {
+        if (each.type === "close") {
+          await cluster.node(1).close();
+          expect(await expectComplete()).toBeGreaterThanOrEqual(lastEntry);
+        }
+        await reboot(run);
+      }
+    }
+    await cluster.pass(3_000);
+
+    const backupEntry = await expectComplete({ acceptOutdated: ["raw"] });
+    if (backupEntry < lastEntry) await expect(expectComplete()).rejects.toThrow(OUTDATED);
+    else await expectComplete();
+    // The segments have the numbers of commands, which would only make every save slower.
+    for (const base of await readBases(run)) {
+      const { sequences } = await readGrants({ disk: run.volumeOf(1), root: ARCHIVE }, base);
+      expect([...sequences.keys()].filter((listed) => !granted.has(listed))).toEqual([]);
+    }
+  }),
+  { runs: 60, quickRuns: 10 },
+);
+
+describe("the numbers of getSeq", () => {
+  test("are restored from several pages, also after a restart", async () => {
+    await using run = await start(ALONE);
+    const keys = Array.from({ length: 300 }, (_, at) => `tickets/${at}`);
+    await Promise.all(keys.map((each) => takeTickets(run, 2, each)));
+    await run.cluster.pass(500);
+    await run.cluster.node(1).log.snapshot({ deadlineMs: 1_000 });
+    await reboot(run);
+    await takeTickets(run, 1, "tickets/200");
+    await run.cluster.pass(500);
+    const { tables } = await restore([run.volumeOf(1)]);
+    const expected = keys.map((each) => (each === "tickets/200" ? 3n : 2n));
+    expect(keys.map((each) => tables.sequence(each)?.next)).toEqual(expected);
+    expect(await readBases(run)).toHaveLength(1);
+  });
+
+  test("are found in a snapshot that the archive has not reached", async () => {
+    await using run = await start(ALONE);
+    stall(run.volumeOf(1));
+    await takeTickets(run, 5);
+    await run.issue();
+    await run.cluster.node(1).log.snapshot({ deadlineMs: 1_000 });
+    run.cluster.kill(1);
+    expect(await readBases(run)).toMatchObject([{ supplement: { sequenceCount: 0 } }]);
+    await run.boot();
+    await run.cluster.pass(3_000);
+    expect((await restore([run.volumeOf(1)])).tables.sequence("tickets")?.next).toBe(5n);
+    expect(await readBases(run)).toMatchObject([{ supplement: { sequenceCount: 1 } }]);
+  });
+
+  test("are not reported with those of the commands that a restore leaves out", async () => {
+    await using run = await start(ALONE);
+    const until = parsePoint("until", run.cluster.date);
+    await run.cluster.pass(500);
+    await run.issue();
+    await takeTickets(run, 3, "invoices");
+    await takeTickets(run, 5);
+    await run.cluster.pass(500);
+    const { tables, archived } = await restore([run.volumeOf(1)], { until });
+    expect(archived.unrecorded).toEqual([{ key: "invoices", from: 2n, through: 2n }]);
+    expect(["invoices", "tickets"].map((each) => tables.sequence(each)?.next)).toEqual([6n, 5n]);
+  });
+
+  test("stop a cluster on older data, and are skipped once the loss is accepted", async () => {
+    await using run = await start({ archivers: [3] });
+    const rollBack = await run.copyData();
+    await takeTickets(run, 5);
+    await rollBack();
+    await run.boot();
+    await expect(takeTickets(run, 1)).rejects.toThrow(STOPPED);
+    await run.assign(3);
+    expect(await takeTickets(run, 1)).toBe(5n);
+  });
+});
+
+describe("a hand-written machine", () => {
+  test("gets a base at a close only if it has changed", async () => {
+    await using run = await start(ALONE);
+    const counts: number[] = [];
+    for (const isChanged of [false, true, false, false]) {
+      if (isChanged) await propose(run);
+      await run.issue();
+      await run.cluster.pass(1_000);
+      await run.cluster.node(1).close();
+      counts.push((await readBases(run)).length);
+      await reboot(run);
+    }
+    expect(counts).toEqual([1, 2, 2, 2]);
+  });
+
+  test("gets a base if a snapshot hides whether it has changed", async () => {
+    await using run = await start(ALONE);
+    stall(run.volumeOf(1));
+    const entry = await propose(run);
+    await run.cluster.node(1).log.snapshot({ deadlineMs: 1_000 });
+    await reboot(run);
+    await run.cluster.pass(3_000);
+    expect((await restore([run.volumeOf(1)])).application.entry).toBeGreaterThanOrEqual(entry);
+  });
+
+  test("refuses every point after its command, and no earlier one", async () => {
+    await using run = await start(ALONE);
+    const { cluster } = run;
+    const times: Date[] = [];
+    for (const isAfter of [false, true]) {
+      if (isAfter) await propose(run);
+      await cluster.pass(1_000);
+      times.push(cluster.date);
+      await run.issue();
+      await cluster.pass(1_000);
+    }
+    const changes = (await listChanges(run.volumeOf(1))).slice(-2);
+    const cursors = changes.map(({ cursor }) => formatCursor(cursor));
+    const restoreTo = (point: Date | string | undefined) =>
+      restore([run.volumeOf(1)], { until: parsePoint("until", point) });
+    for (const [before, after] of [times, cursors]) {
+      await restoreTo(before);
+      await expect(restoreTo(after)).rejects.toThrow(OUTDATED);
+    }
+  });
+
+  test("is not hidden by an older archive, or by the acceptance of another machine", async () => {
+    await using run = await start(ALONE);
+    const older = await copyArchive(run.volumeOf(1));
+    await propose(run);
+    await run.cluster.pass(500);
+    const disks = [older, run.volumeOf(1)];
+    await expect(restore(disks, { acceptOutdated: ["a"] })).rejects.toThrow(OUTDATED);
+    const { archived } = await restore(disks, { acceptOutdated: ["raw"] });
+    expect(archived.warnings).toContainEqual(expect.stringMatching(/machine raw .* are lost/));
+  });
+
+  test("refuses a backup file from before its command, although a later base has that", async () => {
+    await using run = await start(ALONE);
+    const { tables, application } = await restore([run.volumeOf(1)]);
+    await propose(run);
+    await run.cluster.node(1).close();
+    const backup = { tables, application };
+    await expect(restore([run.volumeOf(1)], { backup })).rejects.toThrow(OUTDATED);
+  });
+
+  test("refuses a recovery from a disk that lacks its command", async () => {
+    await using run = await start(ALONE);
+    const entry = await propose(run);
+    await run.cluster.pass(500);
+    const [{ clusterId, machines } = expect.fail("no base")] = await readBases(run);
+    const from = machines.map(({ name, seed, through }) => ({
+      machine: name,
+      seed,
+      position: through.position,
+    }));
+    const origin = { clusterId: "new", parentId: clusterId, from, seen: [] };
+    const places = [{ disk: run.volumeOf(1), root: ARCHIVE }];
+    const compare = (through: number, accepted?: string[]) =>
+      compareWithDisk(places, { origin, earlier: [], entry: through }, accepted);
+    expect((await compare(entry)).objections).toEqual([]);
+    await expect(compare(entry - 1)).rejects.toThrow(OUTDATED);
+    expect((await compare(entry - 1, ["raw"])).objections).toEqual([]);
+  });
+
+  test("stops a cluster on data from before its commands", async () => {
+    await using run = await start({ archivers: [3] });
+    const rollBack = await run.copyData();
+    await propose(run);
+    await rollBack();
+    await run.boot();
+    await expect(run.issue()).rejects.toThrow(STOPPED);
+    await run.assign(3);
+    expect(await run.issue()).toBe(2n);
+  });
+});

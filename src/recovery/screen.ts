@@ -137,12 +137,19 @@ function wrap(mark: string, text: string): readonly string[] {
   const lines: string[] = [];
   let left = mark + escapeControls(text);
   for (let line = takeColumns(left, COLUMNS); line !== left; line = takeColumns(left, COLUMNS)) {
-    const space = left.lastIndexOf(" ", line.length);
+    const space = findBreak(left, line.length);
     const end = space > Math.max(indent.length, mark.length) ? space : line.length;
     lines.push(left.slice(0, end));
     left = indent + left.slice(end === space ? end + 1 : end);
   }
   return [...lines, left];
+}
+
+/** Returns the last space up to a position, unless it separates a flag from its value. */
+function findBreak(text: string, through: number): number {
+  const space = text.lastIndexOf(" ", through);
+  const before = text.lastIndexOf(" ", space - 1);
+  return text.startsWith(" --", before) ? before : space;
 }
 
 /** Counts two columns for each character from the first wide script on, which is never too few. */

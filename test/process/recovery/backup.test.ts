@@ -11,6 +11,7 @@ import { backUpState } from "../../../src/recovery/backup.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { findCommands, readFile } from "../../support/manual.ts";
 import { type Ended, Processes, type Server } from "../../support/processes/server-process.ts";
+import { readScreen } from "../../support/restore-report.ts";
 import { StatusCluster } from "../../support/status-cluster.ts";
 
 const processes = new Processes();
@@ -80,15 +81,14 @@ test("a single server is restored from a backup, above what it granted later", a
   writeFileSync(records, "key\tnext\ninvoices\t12\nnew\t4\n");
   const restored = await restore("--sequences", records, "--allow-unlisted-keys");
   expect(restored).toMatchObject({ code: 0, stderr: "" });
-  expect(restored.stdout).toContain(
-    'raised (1):\n  "invoices" from 7 to 12\nnew (1):\n  "new" begins at 4\nnot in the list (1):\n  "orders" continues at 3\n',
+  const report = readScreen(restored);
+  expect(report).toContain(
+    '- new: "new" begins at 4\n- not in the list: "orders" continues at 3\n- raised: "invoices" from 7 to 12\n',
   );
-  expect(restored.stdout).toMatch(/^warning: claims that were made after the backup are lost/m);
-  expect(restored.stdout).toMatch(/^warning: if you use leases, wait until 20\S+Z/m);
-  expect(restored.stdout).toMatch(/\ninvoices\t0\t12\norders\t0\t3\nnew\t3\t4\n$/);
+  expect(report).toMatch(/^- any claims made after the backup.*^- any leases: until 20\S+Z/ms);
   // the same again, and further
-  expect((await restore("--sequences", records, "--skip", "10")).stdout).toMatch(
-    /\ninvoices\t0\t17\norders\t0\t13\nnew\t3\t14\n$/,
+  expect(readScreen(await restore("--sequences", records, "--skip", "10"))).toMatch(
+    /"invoices" from 12 to 17\n.*"orders" from 3 to 13\n.*"new" from 4 to 14\n$/,
   );
 
   const fresh = await processes.serve(directory);
@@ -97,6 +97,26 @@ test("a single server is restored from a backup, above what it granted later", a
   const { stdout: first } = await run("ts", "--endpoints", fresh.address);
   // above the longest lease, too, that the old server can have granted
   expect((BigInt(first) - BigInt(latest)) >> 18n).toBeGreaterThan(300_000n);
+});
+
+test("a report that does not fit is saved, or else printed in full", async () => {
+  const cwd = processes.directory();
+  await run("init", "--data-dir", join(cwd, "empty"));
+  await run("export", "--data-dir", join(cwd, "empty"), join(cwd, "export"));
+  const lines = Array.from({ length: 500 }, (_, at) => `series-${at},7\n`);
+  writeFileSync(join(cwd, "list"), `Invoice numbers\nkey,next\n${lines.join("")}`);
+  const restore = (into: string, TMPDIR: string) =>
+    processes.run(["import", "export", "--data-dir", into, "--sequences", "list"], {
+      cwd,
+      env: { TMPDIR },
+    });
+  const last = '- new: "series-499" begins at 7\n';
+
+  const report = readScreen(await restore("a", cwd));
+  expect(report).toMatch(/^- warning: .*"Invoice numbers"/m);
+  const [, file = ""] = /see (\S+), or use --json\n$/.exec(report) ?? [];
+  expect(readFileSync(file, "utf8")).toContain(last);
+  expect((await restore("b", join(cwd, "missing"))).stdout).toContain(last);
 });
 
 test("a state that is rebuilt as the manual says continues above the records, despite seq init", async () => {
@@ -135,7 +155,9 @@ test("a backup goes through pipes completely, or the command fails", async () =>
 
   expect(await shell('"$@" backup - | "$@" import - --data-dir new --skip 5')).toMatchObject({
     code: 0,
-    stdout: expect.stringMatching(/^imported standard input into new: .*\ninvoices\t0\t6\n$/s),
+    stdout: expect.stringMatching(
+      /^restored standard input of \S+ into new\n.*"invoices" from 1 to 6\n$/s,
+    ),
     stderr: expect.stringMatching(/^backed up \S+ to standard output: 1 sequence/),
   });
   const saved = await shell('"$@" backup - --json > saved');

@@ -12,6 +12,7 @@ import { backupOf } from "../../support/oracle/backup.ts";
 import { PostgresServer } from "../../support/postgres/postgres-server.ts";
 import { reservePort } from "../../support/processes/ports.ts";
 import { type Ended, Processes, type Server } from "../../support/processes/server-process.ts";
+import { readScreen } from "../../support/restore-report.ts";
 import { isMissing } from "../../support/tools.ts";
 import { until } from "../../support/until.ts";
 
@@ -235,19 +236,10 @@ for (const [kind, start] of [
         expect(code, stderr).toBe(0);
         return stdout;
       };
-      expect(
-        await run(
-          "recover",
-          "--sequences",
-          writeList("a,39\nb,6\n", "key,max"),
-          "--values",
-          "last",
-        ),
-      ).toMatchObject({
-        code: 0,
-        stdout: expect.stringMatching(/if you use leases, wait until 2\d{3}-/),
-        stderr: expect.stringContaining("had no state"),
-      });
+      const last = writeList("a,39\nb,6\n", "key,max");
+      expect(readScreen(await run("recover", "--sequences", last, "--values", "last"))).toMatch(
+        /had no state.*any leases: until 2\d{3}-/s,
+      );
       await recover("--sequences", writeList("a\t42\n"), "--allow-unlisted-keys");
       await recover("--sequences", writeList("a\t1\nb\t1\n"), "--allow-unlisted-keys");
       expect(await recover("--nothing-is-missing")).not.toContain("warning");

@@ -9,6 +9,7 @@ import { permitCluster } from "../../support/first-start.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { type Ended, Processes, type Running } from "../../support/processes/server-process.ts";
+import { readScreen } from "../../support/restore-report.ts";
 
 const KEYS = ["orders", "invoices", "tickets"];
 
@@ -247,11 +248,11 @@ test("the node continues alone above all granted values, and its old files canno
   const records = [...received.next].map(([key, value]) => `${key}\t${value + 100n}\n`);
   const { code, stdout, stderr } = await recover(dataDir(1), "--sequences", fileOf(records));
   expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
-  expect(stdout).toMatch(/^last entry {3}\d+, written between 20\d\d-\S+Z and 20\d\d-\S+Z/m);
-  expect(stdout).toMatch(/^sequences {4}3 raised, 0 added$/m);
-  expect(stdout).toMatch(/^ {2}"orders" from \d+ to \d+$/m);
-  expect(stdout).toMatch(/^warning: claims that were made after the last entry.* are lost/m);
-  expect(stdout).toMatch(/^warning: if you use leases, wait until 20\S+Z/m);
+  const report = readScreen({ stdout, stderr });
+  expect(report).toMatch(/^- last entry: \d+, written between 20\d\d-\S+Z and 20\d\d-\S+Z/m);
+  expect(report).toMatch(/^sequences: 3 raised, 0 new;/m);
+  expect(report).toMatch(/^- raised: "\w+" from \d+ to \d+/m);
+  expect(report).toMatch(/^- any claims made after the last entry.*^- any leases: until 20\S+Z/ms);
 
   const old = join(processes.directory(), "old");
   cpSync(join(dataDir(1), "before-recovery"), old, { recursive: true });

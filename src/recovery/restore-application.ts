@@ -19,6 +19,8 @@ export interface ApplicationBackup {
   readonly application: ApplicationState;
   /** Present if an archive has been applied. */
   readonly archived?: Archived | undefined;
+  /** The time of the newest command that was applied from an archive, in ms, or 0. */
+  readonly lastCommandMs?: number | undefined;
 }
 
 /**
@@ -81,6 +83,7 @@ export async function restoreApplication(
     archived,
     feeds,
     lastCommands,
+    lastCommandMs: backup.lastCommandMs,
     isApplication: true,
     isDrill: drill,
     skip: since.skip,

@@ -149,7 +149,7 @@ test("rows, numbers, timestamps and the archive itself continue after a restore"
   await issue("a");
   await archive("b");
   await node.close();
-  await expect(restore({ sequences: undefined })).rejects.toMatchObject({
+  await expect(restore({ skip: undefined })).rejects.toMatchObject({
     code: "TSO_INVALID_OPTION",
   });
   expect((await restore()).report.join()).toContain("delete the new directory");

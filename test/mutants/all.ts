@@ -35,6 +35,7 @@ import { SLOWNESS_MUTANTS } from "./slowness.ts";
 import { STACK_MUTANTS } from "./stack.ts";
 import { STATUS_MUTANTS } from "./status.ts";
 import { STORE_MUTANTS } from "./stores.ts";
+import { TAIL_MUTANTS } from "./tails.ts";
 import { TEST_KIT_MUTANTS } from "./test-kit.ts";
 import { TIMING_MUTANTS } from "./timing.ts";
 import { TURN_MUTANTS } from "./turns.ts";
@@ -61,6 +62,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   app: APP_MUTANTS,
   archive: ARCHIVE_MUTANTS,
   losses: LOSS_MUTANTS,
+  tails: TAIL_MUTANTS,
   repairs: REPAIR_MUTANTS,
   "host-log": HOST_LOG_MUTANTS,
   embedded: EMBEDDED_MUTANTS,

@@ -4,6 +4,11 @@ import { readBaseBackup } from "../../app/archive/files/base-backup.ts";
 import type { Base } from "../../app/archive/files/bases.ts";
 import { formatRanges } from "../../app/archive/files/time-ranges.ts";
 import type { Point } from "../../app/archive/planning/points.ts";
+import {
+  addAllTails,
+  describeUnrestorable,
+  readOwnTails,
+} from "../../app/archive/reading/tails.ts";
 import { HeapGuard } from "../../app/process/heap-guard.ts";
 import { U64_MAX } from "../../lib/base/encoding/u64.ts";
 import { OracleError } from "../../lib/base/errors.ts";
@@ -78,7 +83,7 @@ export async function listChanges(only: string | undefined, flags: ChangesFlags)
 
 class Listing implements Losses {
   readonly #flags: ChangesFlags;
-  readonly #contents: Contents;
+  #contents: Contents;
   readonly #isKey: ((key: Position) => boolean) | undefined;
   readonly #progress = new Progress("reading the archive", "changes");
   readonly #problems = new Set<string>();
@@ -103,6 +108,7 @@ class Listing implements Losses {
       this.#note("the archive has no base backup, so the row's earlier value is not shown");
     }
     try {
+      await this.#addTails(machines);
       const since = await this.#resolve(from);
       const until = await this.#resolve(to);
       const streams = machines.map((machine) => this.#select(machine, since, until));
@@ -129,6 +135,22 @@ class Listing implements Losses {
   #note(line: string): void {
     this.#progress.clear();
     stderrReporter.note(line);
+  }
+
+  /** Adds the changes that no range file lists yet, and names those that a restore leaves out. */
+  async #addTails(machines: readonly string[]): Promise<void> {
+    const archive = { disk: nodeDisk, root: this.#flags.archive, bases: this.#contents.bases };
+    const newest = archive.bases.at(-1);
+    if (newest === undefined) return;
+    try {
+      this.#contents = { ...this.#contents, bases: await addAllTails(archive) };
+      for (const tail of await readOwnTails(archive, newest)) {
+        const warning = machines.includes(tail.machine) ? describeUnrestorable(tail) : undefined;
+        if (warning !== undefined) this.#note(`warning: ${warning}`);
+      }
+    } catch (error) {
+      reportLoss(archive.root, error, newest, this);
+    }
   }
 
   /** A cursor can be of any machine. As in a restore, a migration counts as the next command. */

@@ -76,7 +76,7 @@ export async function restoreFreshest(disks: readonly FaultyDisk[], until?: Date
   return addReaders(await applyFreshest(places, { until: until && parsePoint("until", until) }));
 }
 
-async function addReaders(restored: ReplayedBackup) {
+export async function addReaders(restored: ReplayedBackup) {
   const states = new Map(restored.states);
   for (const [name, section] of restored.application.machines) {
     if (states.has(name)) continue;

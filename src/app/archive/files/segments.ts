@@ -10,6 +10,8 @@ import {
   decodeFrameBody,
   decodeFrameHead,
   encodeFrame,
+  type FrameContent,
+  type FrameHead,
   hasUnwrittenSector,
   isZero,
   paddedLength,
@@ -24,6 +26,26 @@ export interface ArchiveRecord {
   /** The cursor that precedes the first item. */
   readonly after: Cursor;
   readonly items: readonly Uint8Array[];
+  /** The records of `node.archive`, and those of releases through 0.11.0, have no mark. */
+  readonly mark?: FlushMark | undefined;
+}
+
+/**
+ * Names the flush that has written a record. A flush ends all feeds at one log entry, so a reader
+ * can tell a machine that was idle from one whose records are missing.
+ */
+export interface FlushMark {
+  /** The sum of the positions at which the flush ends all feeds. It rises along the log. */
+  readonly changes: number;
+  /** The result of `hashScope`. */
+  readonly scope: number;
+}
+
+/** An intact record, and the bytes of its segment that it occupies. */
+export interface FoundRecord {
+  readonly record: ArchiveRecord;
+  readonly from: number;
+  readonly before: number;
 }
 
 export interface Segment {
@@ -64,10 +86,17 @@ export function parseSegmentName(directory: string, name: string): Segment | und
   return { path: join(directory, name), serial: Number(serial), after: Number(after) };
 }
 
-export function encodeRecord({ items, ...meta }: ArchiveRecord): Uint8Array {
-  const unused = { kind: "batch", seq: 0, syncedThrough: 0, firstSegment: 0 } as const;
-  const frame = { ...unused, meta: metaCodec.encode(meta), ops: items };
+/** The mark is stored in two fields of the frame's head, which earlier releases ignore. */
+export function encodeRecord({ items, mark, ...meta }: ArchiveRecord): Uint8Array {
+  const head = { seq: mark?.changes ?? 0, syncedThrough: mark?.scope ?? 0, firstSegment: 0 };
+  const frame = { ...head, kind: "batch", meta: metaCodec.encode(meta), ops: items } as const;
   return encodeFrame(frame, { nonce: NONCE, prevBodyCrc: 0 }).bytes;
+}
+
+function decodeRecord({ seq, syncedThrough }: FrameHead, body: FrameContent): ArchiveRecord {
+  const decoded = { ...metaCodec.decode(body.meta), items: body.ops };
+  if (syncedThrough === 0) return decoded;
+  return { ...decoded, mark: { changes: seq, scope: syncedThrough } };
 }
 
 /** @throws OracleError TSO_WRONG_FORMAT for damage that an interrupted write cannot explain */
@@ -83,7 +112,7 @@ export function decodeSegment(
       if (isTornTail(bytes.subarray(at))) return { records, tornBytes: bytes.length - at };
       throw new OracleError("TSO_WRONG_FORMAT", `${path} is damaged in the record at byte ${at}`);
     }
-    records.push({ ...metaCodec.decode(body.meta), items: body.ops });
+    records.push(decodeRecord(head, body));
     at += paddedLength(head.length);
   }
   return { records, tornBytes: 0 };
@@ -91,10 +120,18 @@ export function decodeSegment(
 
 /** Yields the items of every intact record, including those that follow damage. */
 export function* salvageItems(bytes: Uint8Array): Generator<Uint8Array> {
+  for (const { record } of salvageRecords(bytes)) yield* record.items;
+}
+
+/** Yields every intact record, including those that follow damage. */
+export function* salvageRecords(bytes: Uint8Array): Generator<FoundRecord> {
   for (let at = 0; at < bytes.length; ) {
-    const head = decodeFrameHead(bytes, at, NONCE);
-    if (head !== undefined) yield* decodeFrameBody(bytes, at, head)?.ops ?? [];
+    const from = at;
+    const head = decodeFrameHead(bytes, from, NONCE);
+    const body = head && decodeFrameBody(bytes, from, head);
     at += head === undefined ? SECTOR : paddedLength(head.length);
+    if (head === undefined || body === undefined) continue;
+    yield { record: decodeRecord(head, body), from, before: Math.min(at, bytes.length) };
   }
 }
 

@@ -22,8 +22,8 @@ export interface ArchivedChange {
 export interface Chain {
   readonly disk: Disk;
   readonly directory: string;
-  /** The segments, oldest first. `bytes` limits a segment to the part that a base lists. */
-  readonly segments: readonly (Segment & { readonly bytes?: number })[];
+  /** The segments, oldest first. */
+  readonly segments: readonly ChainSegment[];
   readonly seed: number;
   /** The last change in the backup. */
   readonly from: Cursor;
@@ -32,6 +32,13 @@ export interface Chain {
   /** Returns false if the backup's feed has another change at the position of a cursor. */
   readonly agreesWithBackup?: ((cursor: Cursor) => boolean) | undefined;
   readonly onWarning?: ((warning: string) => void) | undefined;
+}
+
+export interface ChainSegment extends Segment {
+  /** Limits the segment to the part that a base lists, or that is known to be intact. */
+  readonly bytes?: number;
+  /** The segment's disk, which can differ from the chain's if it is in another member's archive. */
+  readonly disk?: Disk;
 }
 
 const OTHER_HISTORY =
@@ -154,9 +161,23 @@ export async function listOwnSegments(
   return segments.filter(({ serial }) => !foreign.has(serial));
 }
 
-async function readRecords(chain: Chain, segment: Chain["segments"][number], end: Cursor) {
-  const { path, after, bytes: listed } = segment;
-  const bytes = await chain.disk.read(path).catch((error: unknown) => {
+/**
+ * A predecessor may have written a segment that no range file lists. Its commands continue the
+ * inherited feed, but were discarded, so a successor's segments begin with its first listed one.
+ */
+export function findFirstSerial(
+  { bases }: Archive,
+  machine: string,
+  branch: readonly Base[],
+): number {
+  if (branch.every(({ history }) => (history?.origins.length ?? 0) === 0)) return 0;
+  const own = bases.filter((base) => branch.includes(base));
+  return listSerials(own, machine).reduce((a, b) => Math.min(a, b), Number.POSITIVE_INFINITY);
+}
+
+async function readRecords(chain: Chain, segment: ChainSegment, end: Cursor) {
+  const { path, after, bytes: listed, disk = chain.disk } = segment;
+  const bytes = await disk.read(path).catch((error: unknown) => {
     if (isErrno(error, "ENOENT")) return new Uint8Array();
     throw error;
   });

@@ -11,6 +11,7 @@ import { openBaseChain, readCursorAt } from "./chain.ts";
 import { createEmptyArchiveError, locateChange } from "./locate.ts";
 import { readFolderIssued } from "./numbers.ts";
 import type { ReplayOptions } from "./replay.ts";
+import { addAllTails } from "./tails.ts";
 
 /** @throws OracleError TSO_WRONG_FORMAT for a folder without a base, or if damage hides a cursor */
 export async function readFacts(
@@ -67,9 +68,12 @@ async function locateInAll(archives: readonly Source[], until: Point | undefined
   const located = new Set<Base>();
   if (until?.type !== "cursor") return located;
   let damage: unknown;
-  for (const { disk, root, bases } of archives) {
+  for (const archive of archives) {
+    const { disk, root, bases } = archive;
     try {
-      located.add((await locateChange(disk, root, bases, until.cursor)).base);
+      const extended = await addAllTails(archive);
+      const { base } = await locateChange(disk, root, extended, until.cursor);
+      for (const each of bases) if (each.serial === base.serial) located.add(each);
     } catch (error) {
       if (!(error instanceof OracleError && error.code === "TSO_INVALID_ARGUMENT")) damage = error;
     }

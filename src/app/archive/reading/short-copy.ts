@@ -59,8 +59,8 @@ export async function cutBase(base: Base, listed: readonly Chain[], until: Point
   return { chains, cut: lowest };
 }
 
-async function findShortSegment({ disk, segments }: Chain): Promise<string | undefined> {
-  for (const { path, bytes } of segments) {
+async function findShortSegment(chain: Chain): Promise<string | undefined> {
+  for (const { path, bytes, disk = chain.disk } of chain.segments) {
     if (bytes !== undefined && !(await hasSize(disk, path, bytes))) return path;
   }
   return undefined;

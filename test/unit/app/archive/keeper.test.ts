@@ -446,6 +446,8 @@ describe("a restore", () => {
     await cluster.deploy(1, machines);
     await cluster.pass(1_000);
     const listed = await run.findSegment();
+    const beforeDiscarded = cluster.date;
+    await cluster.pass(100);
     // The node writes the next segment, but never the range file that would list it.
     disk.before = ({ path }) => {
       if (path.endsWith(".range.tmp")) throw new Error("the volume has failed");
@@ -455,7 +457,7 @@ describe("a restore", () => {
     disk.before = undefined;
     expect(await run.findSegment()).not.toBe(listed);
 
-    await startRestored(run);
+    await startRestored(run, beforeDiscarded);
     await cluster.pass(15_000);
     const time = cluster.date;
     await cluster.pass(100);

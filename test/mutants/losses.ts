@@ -1,6 +1,7 @@
 import type { Mutant } from "./mutant.ts";
 
 const tests = ["test/unit/app/archive/outdated.test.ts"] as const;
+const overlookedTests = ["test/unit/app/archive/overlooked.property.test.ts"] as const;
 const floorTests = ["test/sim/app/outdated-grants.test.ts"] as const;
 
 export const LOSS_MUTANTS: readonly Mutant[] = [
@@ -65,6 +66,60 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests,
+  },
+  {
+    name: "overlooked commands stop nothing",
+    breaks: ["outdated"],
+    edits: [{ file: "src/machine/losses.ts", find: " || isOverlooked(loss, facts)", replace: "" }],
+    tests: overlookedTests,
+  },
+  {
+    name: "overlooked commands stop a cluster that is in use",
+    breaks: ["outdated"],
+    edits: [
+      {
+        file: "src/app/archive/writing/overlooked.ts",
+        find: "isUnused(data) ? access.known : []",
+        replace: "access.known",
+      },
+    ],
+    tests: overlookedTests,
+  },
+  {
+    name: "overlooked commands do not count in a tail",
+    breaks: ["outdated"],
+    edits: [
+      {
+        file: "src/app/archive/writing/overlooked.ts",
+        find: "await readOwnTails(archive, listed)",
+        replace: "[]",
+      },
+    ],
+    tests: overlookedTests,
+  },
+  {
+    name: "overlooked commands include a tail that the restore has read",
+    breaks: ["outdated"],
+    edits: [
+      {
+        file: "src/app/archive/reading/ends.ts",
+        find: ".filter(hasChanges)",
+        replace: ".filter(() => false)",
+      },
+    ],
+    tests: overlookedTests,
+  },
+  {
+    name: "overlooked commands are given up by a second restore",
+    breaks: ["outdated"],
+    edits: [
+      {
+        file: "src/app/archive/planning/plan.ts",
+        find: "conflicts.length > 0 && isFollowed",
+        replace: "false",
+      },
+    ],
+    tests: overlookedTests,
   },
   {
     name: "floor: grants do not wait for the archives",

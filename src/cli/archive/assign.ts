@@ -7,8 +7,8 @@ import { checkArchiveDir } from "./input.ts";
 
 /** The command reads only the archive, so it cannot tell whether the cluster has stopped. */
 const WARNINGS = [
-  "if the cluster reports data-outdated, it now accepts that loss. This is safe if a staging copy wrote the missing commands. For any other loss it is unsafe, as explained below: restore the archives instead (docs/operations/application-recovery.md#if-the-data-is-outdated)",
-  "accepting a loss does not raise epochs. Restart all clients, which may have cached higher ones",
+  "if the cluster reports data-outdated, it now gives up the commands that it lacks, and skips their numbers. That is safe if a staging copy wrote them, or if you have restored an older backup on purpose",
+  "if the data directories were rolled back instead, that is unsafe, because epochs can go back: restore the archives (docs/operations/application-recovery.md#if-the-data-is-outdated), or restart all clients",
 ];
 const OLD_ARCHIVE_WARNING =
   "a release up to 0.11.0 has written this archive, so the numbers that getSeq has issued since its last base backup are issued again";

@@ -4,10 +4,12 @@ import {
   cpSync,
   mkdirSync,
   readdirSync,
+  readFileSync,
   renameSync,
   rmSync,
   statSync,
   truncateSync,
+  writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -106,9 +108,45 @@ test("import refuses the archives of two deployments, and an empty mount point",
   expect(readdirSync(cwd)).not.toContain("new");
 });
 
+test("the commands agree with a restore about the changes that no range file lists", async () => {
+  await createStaleCopy();
+  cpSync(at("archive/shop"), at("stale/shop"), { recursive: true });
+  const { stdout: listed } = await run("tables changes --archive stale");
+  const cursors = listed.match(/\d{15}-\w{8}/g) ?? [];
+  expect(cursors).toHaveLength(3);
+  expect(await listOrders("--archive stale")).toBe("abc");
+  expect(await listOrders(`--archive stale --until ${cursors[2]}`)).toBe("ab");
+  expect((await run("archive verify stale")).stdout).toMatch(/^can restore .*\nok\n$/);
+  await run("import --archive stale --data-dir new --skip 0");
+  expect(await listOrders("--data-dir new")).toBe("abc");
+
+  const segment = at(`stale/shop/${readdirSync(at("stale/shop")).sort().at(-1)}`);
+  writeFileSync(segment, readFileSync(segment).fill(7, 0, 9));
+  const warning = "warning: changes 2 to 3 of machine shop are in the archive";
+  expect((await run("archive verify stale")).stdout).toContain(warning);
+  expect((await run("tables changes --archive stale")).stderr).toContain(warning);
+  expect((await run("import --archive stale --data-dir cut --skip 0")).stdout).toContain(warning);
+});
+
+test("a restore that has overlooked commands stops until the command in its problem is run", async () => {
+  await createStaleCopy();
+  await run("import --archive stale --data-dir new --skip 10");
+  await using node = await start("new");
+  await expect(node.machines.shop.buy("d")).rejects.toMatchObject({ code: "TSO_NOT_ACTIVE" });
+  const problem = await node.waitFor(() => node.status().problems[0]);
+  expect(await run(/`tsoracle (.*)`/.exec(problem)?.[1] ?? "")).toMatchObject({ code: 0 });
+  await node.waitFor(() => node.status().archive?.ranges[0]);
+  await node.machines.shop.buy("d");
+  expect(node.status().problems).toEqual([]);
+});
+
 test("a member keeps the commands that a restore has overlooked, until the archive is assigned", async () => {
   await createStaleCopy();
   await run("import --archive stale --data-dir new --skip 10");
+  renameSync(at("archive"), at("late"));
+  await buy("new", "x");
+  rmSync(at("archive"), { recursive: true });
+  renameSync(at("late"), at("archive"));
   await using node = await start("new");
   const problem = await node.waitFor(() => node.status().archive?.problem);
   expect(problem).toContain('2 commands of machine shop (with the numbers 2 to 3 of "receipts")');
@@ -119,7 +157,7 @@ test("a member keeps the commands that a restore has overlooked, until the archi
   expect(await run(/`tsoracle (.*)`/.exec(problem)?.[1] ?? "")).toMatchObject({ code: 0 });
   await node.waitFor(() => node.status().archive?.ranges[0]);
   expect(node.status().problems).toEqual([]);
-  expect(await listOrders("--archive archive")).toBe("ad");
+  expect(await listOrders("--archive archive")).toBe("adx");
   expect((await run(`archive assign archive ${"0".repeat(32)}`)).stderr).toContain("TSO_LOCKED");
 });
 

@@ -62,7 +62,7 @@ test("the status advises the restore, and an acceptance prints its limits", asyn
   expect(stdout).not.toContain("assign");
   const assigned = await run(`archive assign archive ${/[\da-f]{32}/.exec(stdout)}`);
   expect(assigned.code).toBe(0);
-  expect(assigned.stdout).toMatch(/unsafe.*getSeq.*epochs.*clients/s);
+  expect(assigned.stdout).toMatch(/unsafe.*epochs.*clients/s);
   await node.waitFor(() => node.status().problems.length === 0);
   expect(await node.machines.shop.buy("c")).toBe(3n);
 });

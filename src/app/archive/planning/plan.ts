@@ -17,6 +17,7 @@ import {
 import {
   type ArchiveRefusal,
   decideAccess,
+  endsAtOrigin,
   type Identity,
   omitDetours,
   rankArchives,
@@ -105,12 +106,19 @@ export function planSources(facts: Facts, goal: Goal): Plan | Refused {
     if (steps.length === 0) steps.push(...ranked.map(planFileStep));
   }
   if (steps.length === 0) return createRefusal(describeUncovered(facts.archives, until));
-  const conflicts = listConflicts(facts, toIdentity(freshest.newest));
-  return accept(
-    facts,
-    steps,
-    conflicts.filter(({ refusal }) => refusal.reason === "lost-changes"),
+  const conflicts = listConflicts(facts, toIdentity(freshest.newest)).filter(
+    ({ refusal }) => refusal.reason === "lost-changes",
   );
+  // Such a cluster has stopped, or would have. Following it would give the commands up unasked.
+  const { clusterId } = freshest.newest;
+  const isFollowed = steps[0]?.base?.clusterId === clusterId;
+  if (conflicts.length > 0 && isFollowed && ranked.every(({ newest }) => endsAtOrigin(newest))) {
+    const roots = conflicts.map(({ archive }) => archive.root).join(" and ");
+    return createRefusal(
+      `the archive ${freshest.root} ends with cluster ${clusterId}, which was restored without the later commands in ${roots}, and has archived none since. To keep those commands, specify only ${roots}. Nothing was changed`,
+    );
+  }
+  return accept(facts, steps, conflicts);
 }
 
 /** Returns the step that continues a backup file without the help of a base. */

@@ -7,7 +7,7 @@ import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import type { Restored } from "../../../src/recovery/plan.ts";
 import { buildSuccessorReport } from "../../../src/recovery/quorum-loss/report.ts";
 import { raiseBackup } from "../../../src/recovery/raise-backup.ts";
-import type { RestoreReport } from "../../../src/recovery/report.ts";
+import { buildRestoreReport, type RestoreReport } from "../../../src/recovery/report.ts";
 import { fitOnScreen } from "../../../src/recovery/screen.ts";
 import { grantedSince } from "../../support/granted-since.ts";
 import { property } from "../../support/property.ts";
@@ -126,6 +126,17 @@ test("an ordinary report is whole, and says until when leases wait", () => {
   expect(isWhole).toBe(true);
   expect(unwrap(lines)).toContain(`leases: until ${new Date(NOW_MS + 300_000).toISOString()}`);
   expect(unwrap(lines)).not.toContain("if you use leases, wait");
+});
+
+test("an archive without evidence of a loss gives no warning, and calls no loss certain", () => {
+  const { restored } = restore({ count: 0, name: "" }, true);
+  const from = { machine: "shop", seed: 1, position: 7 };
+  const feeds = [{ clusterId: "new", parentId: "old", seen: [], from, consumers: ["mail"] }];
+  const archived = restored.archived && { ...restored.archived, warnings: [] };
+  const { sections } = buildRestoreReport({ ...restored, feeds, archived }, "the backup");
+  expect(sections.warnings).toEqual([]);
+  expect(sections.losses).toContainEqual(expect.stringContaining("consumer mail"));
+  expect(sections.losses.filter((loss) => !loss.startsWith("any "))).toEqual([]);
 });
 
 test("the operator is told to wait if the servers cannot hold leases back", () => {

@@ -22,6 +22,7 @@ import { isEmpty } from "../../support/first-start.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { readFile } from "../../support/manual.ts";
 import { Processes } from "../../support/processes/server-process.ts";
+import { readScreen } from "../../support/restore-report.ts";
 import { isMissing } from "../../support/tools.ts";
 
 const shop = defineMachine({
@@ -85,7 +86,9 @@ async function createStaleCopy(): Promise<void> {
 
 test("import shows how far each archive reaches, and restores the freshest in any order", async () => {
   await createStaleCopy();
-  const { stdout } = await run("import --archive archive --archive stale --data-dir one --skip 0");
+  const stdout = readScreen(
+    await run("import --archive archive --archive stale --data-dir one --skip 0"),
+  );
   expect(stdout).toMatch(/archive archive .* at change 3\n.*stale .* at change 1\n/);
   expect(stdout).toMatch(/last applied command: buy of machine shop, 0+3-/);
   await restoreBackup({ archive: [at("stale"), at("archive")], directory: at("two"), skip: 0 });
@@ -125,7 +128,9 @@ test("the commands agree with a restore about the changes that no range file lis
   const warning = "warning: changes 2 to 3 of machine shop are in the archive";
   expect((await run("archive verify stale")).stdout).toContain(warning);
   expect((await run("tables changes --archive stale")).stderr).toContain(warning);
-  expect((await run("import --archive stale --data-dir cut --skip 0")).stdout).toContain(warning);
+  expect(readScreen(await run("import --archive stale --data-dir cut --skip 0"))).toContain(
+    warning,
+  );
 });
 
 test("a restore that has overlooked commands stops until the command in its problem is run", async () => {
@@ -167,8 +172,8 @@ test("a second restore reports the commands that the first one has overlooked", 
   renameSync(at("stale"), at("archive"));
   await run("import --archive archive --data-dir one --skip 10");
   await buy("one", "d");
-  const { stdout } = await run(
-    "import --archive overlooked --archive archive --data-dir two --skip 0",
+  const stdout = readScreen(
+    await run("import --archive overlooked --archive archive --data-dir two --skip 0"),
   );
   expect(stdout).toMatch(/warning: the archive overlooked has 2 commands .* numbers 2 to 3/);
   expect(await listOrders("--data-dir two")).toBe("ad");
@@ -181,8 +186,8 @@ test("a restore to a command's own time says that it includes the command", asyn
     .trim()
     .split("\n")
     .map((line) => JSON.parse(line));
-  const { stdout } = await run(
-    `import --archive archive --until ${first.time} --data-dir new --skip 0`,
+  const stdout = readScreen(
+    await run(`import --archive archive --until ${first.time} --data-dir new --skip 0`),
   );
   expect(stdout).toMatch(new RegExp(`warning: buy ran exactly .*${first.cursor}`));
   expect(stdout).toContain(`first omitted command: buy of machine shop, ${second.cursor}`);
@@ -253,7 +258,7 @@ test("a short copy is refused, and restores through the last whole record on req
   expect(await run("archive verify archive --newest")).toMatchObject({ code: 1 });
   const command = "import --archive archive --data-dir new --skip 5";
   const [, until] = /--until\) to (\S+Z)/.exec((await run(command)).stderr) ?? [];
-  expect((await run(`${command} --until ${until}`)).stdout).toContain(
+  expect(readScreen(await run(`${command} --until ${until}`))).toContain(
     "changes 3 to 3 of machine shop",
   );
   expect(await listOrders("--data-dir new")).toBe("ab");

@@ -127,7 +127,7 @@ test.each(PEER_TRANSPORTS)(
     const { run, old, own, peers, start } = await prepare({ peerTransport });
     await old.close();
     const { stdout, stderr } = await run("import backup --data-dir new --skip 10");
-    expect(stdout, stderr).toContain("empty their data directories");
+    expect(stdout, stderr).toContain("Empty their data directories");
     const [port] = await reservePorts(1);
     const silent = createServer((socket) => socket.on("error", () => undefined).resume());
     onTestFinished(() => void silent.close());

@@ -44,6 +44,8 @@ let address: string;
 beforeAll(async () => {
   server = start(write("access.json", JSON.stringify(RULES)));
   address = await server.serving();
+  // A takeover refuses a key that has issued nothing.
+  expect(await run("seq next old", operator.token)).toMatchObject({ code: 0 });
   write("keys.txt", "old\n");
   write("firsts.txt", "key,first\nlisted,7\n");
 });

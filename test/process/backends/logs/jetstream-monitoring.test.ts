@@ -40,6 +40,7 @@ test.for<[reason: string, listener: RequestListener, timeoutMs?: number]>([
   ["status 302 for /varz", (_, response) => response.writeHead(302, { location: "/" }).end()],
   ["a reply that is not JSON", (_, response) => response.end("SECRET")],
   ["not a server with JetStream", (_, response) => response.end("null")],
+  ["a reply that is not HTTP, as from a port for clients", ({ socket }) => socket.end("INFO {}")],
   ["ECONNRESET", (request) => request.socket.destroy()],
 ])("a port fails with %s, and is named without its login", async ([reason, listener, ms]) => {
   const url = await listen(listener);

@@ -14,7 +14,7 @@ import type { GrantedSince } from "../plan.ts";
 export function checkDamagedSequences(
   { damagedSequences, tables }: Pick<StoreContents, "damagedSequences" | "tables">,
   raised: OracleTables,
-  { allowUnlistedKeys }: GrantedSince,
+  { allowUnlistedKeys }: Pick<GrantedSince, "allowUnlistedKeys">,
 ): void {
   if (damagedSequences.length === 0) return;
   const claimed = new Map(damagedSequences.map((key) => [key, 0n]));

@@ -198,10 +198,13 @@ async function audit(
   };
   const head = row?.head;
   const tables = await new Items().load(head, statements.readItems(row?.token), { onDamaged });
-  if (head !== undefined) faults.push(...findStateFaults(tables, head));
-  else if (row?.damage !== undefined)
+  if (head !== undefined) {
+    faults.push(...findStateFaults(tables, head));
+  } else if (row?.damage !== undefined) {
     faults.unshift(`the head cannot be read: ${row.damage.reason}`);
-  else if (await statements.hasItems()) faults.unshift(NO_STATE);
+  } else if (await statements.hasItems()) {
+    faults.unshift(NO_STATE);
+  }
   const exists = head !== undefined || row?.damage !== undefined || holder.type !== "none";
   return { exists, head, tables, faults: limitFaults(faults), damagedSequences };
 }

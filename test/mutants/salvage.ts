@@ -287,9 +287,7 @@ export const SALVAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a restore accepts a disproved value silently",
-    edits: [
-      { file: "src/recovery/report.ts", find: "...describeDisproved(restored),", replace: "" },
-    ],
+    edits: [{ file: "src/recovery/report.ts", find: "...disproved.map(", replace: "...[].map(" }],
     tests: WARNINGS,
   },
 ];

@@ -86,11 +86,10 @@ async function createStaleCopy(): Promise<void> {
 
 test("import shows how far each archive reaches, and restores the freshest in any order", async () => {
   await createStaleCopy();
-  const stdout = readScreen(
-    await run("import --archive archive --archive stale --data-dir one --skip 0"),
-  );
-  expect(stdout).toMatch(/archive archive .* at change 3\n.*stale .* at change 1\n/);
-  expect(stdout).toMatch(/last applied command: buy of machine shop, 0+3-/);
+  const command = "import --archive archive --archive stale --data-dir one --skip 0 --json";
+  const lines = JSON.parse((await run(command)).stdout).archive.join("\n");
+  expect(lines).toMatch(/archive archive .* at change 3\n.*stale .* at change 1\n/);
+  expect(lines).toMatch(/last applied command: buy of machine shop, 0+3-/);
   await restoreBackup({ archive: [at("stale"), at("archive")], directory: at("two"), skip: 0 });
   expect([await listOrders("--data-dir one"), await listOrders("--data-dir two")]).toEqual([
     "abc",

@@ -1,9 +1,14 @@
 /** The commands and procedures for nodes that start on a copy of their data. */
+
 import { cpSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
+import { listBases } from "../../../src/app/archive/files/base-list.ts";
+import { encodeBase, toBasePath } from "../../../src/app/archive/files/bases.ts";
 import { defineMachine, startNode, table } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/lib/base/logger.ts";
+import { nodeDisk } from "../../../src/lib/disk/node-disk.ts";
 import { permitCluster } from "../../support/first-start.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { findCommands, readFile } from "../../support/manual.ts";
@@ -99,12 +104,19 @@ test("a drill from the old copy runs next to the archive, and does not stop prod
 });
 
 test("the report of a restore names the backup from which --skip counts", async () => {
-  expect((await run("import --archive archive --data-dir new")).stderr).toContain("getSeq");
+  const current = await run("import --archive archive --data-dir current --skip 100");
+  expect(current.stdout).toMatch(/--skip 100.* the end of the archive/);
+  expect(current.stdout).not.toContain("getSeq");
+  // Releases up to 0.11.0 write no supplement.
+  const root = join(cwd, "archive");
+  for (const base of (await listBases(nodeDisk, root)).bases) {
+    const path = toBasePath(root, base.serial, "range");
+    await writeFile(path, encodeBase({ ...base, supplement: undefined }));
+  }
   const { stdout } = await run("import --archive archive --data-dir new --skip 100");
-  const [, time] = /\.backup of (\S+)/.exec(stdout) ?? [];
-  expect(stdout).toMatch(new RegExp(`--skip 100 .*${time}.*getSeq`));
+  expect(stdout).toMatch(/--skip 100.*getSeq\s+from\s+the\s+base\s+backup/s);
   const fromFile = await run("import first-backup --data-dir other --skip 0");
-  expect(fromFile.stdout).toMatch(/--skip 0 .*backup file/);
+  expect(fromFile.stdout).toMatch(/--skip 0.*backup file/);
 });
 
 test("the manual's staging system leaves production alone, even with its archive", async () => {

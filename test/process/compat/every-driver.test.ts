@@ -124,7 +124,9 @@ for (const { name, deploy, tools } of DRIVERS) {
       await one.getSeq("after", 7, { first: 1n });
       const token = await takeToken(one, "worker");
 
-      oracle = await oracle.restore(file, { before: 6n, after: 8n });
+      const listed = await toArray(one.listSeqs());
+      const records = Object.fromEntries(listed.map(({ key, next }) => [key, next]));
+      oracle = await oracle.restore(file, records);
       const [restored] = oracle.clients;
       expect(await restored.getSeq("before", 1, { first: 1n })).toMatchObject({ start: 6n });
       expect(await restored.getSeq("after", 1, { first: 1n })).toMatchObject({ start: 8n });

@@ -301,6 +301,8 @@ class Run {
     return {
       ...choices,
       sequences: { receipts: BigInt(Math.max(...this.numbers) + 1) },
+      // The callers' records lack the numbers whose answers were lost.
+      allowUnlistedKeys: true,
       leaseTtlCeilingMs: LEASE_TTL_MS,
       electionTimeoutMs: OPTIONS.electionTimeoutMs,
     };

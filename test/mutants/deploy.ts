@@ -12,7 +12,13 @@ export const DEPLOY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "container: a waiting pod exits while `tsoracle init` holds the lock",
-    edits: [{ file, find: "logged !== undefined && mayBeUnfinished(error)", replace: "false" }],
+    edits: [
+      {
+        file,
+        find: 'return error.code === "TSO_LOCKED" ||',
+        replace: 'return (hasWaited && error.code === "TSO_LOCKED") ||',
+      },
+    ],
     tests,
   },
 ];

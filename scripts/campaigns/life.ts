@@ -1,11 +1,20 @@
 /**
  * Simulates the whole life of an application, and prints how often each action occurred, and how
- * often it was followed by each other action in the same life. Exits with 1 if a seed fails.
+ * often it was followed by each other action in the same life, and how many lives reached each
+ * mark. Exits with 1 if a seed fails.
  *
- *     npm run life -- [--from SEED] [--seeds N] [--seconds N]
+ *     npm run life -- [--from SEED] [--seeds N] [--seconds N] [--restores]
+ *
+ * With `--restores`, each life consists of restores.
  */
 import { parseArgs } from "node:util";
-import { ACTION_NAMES, drawActions, simulateLife } from "../../test/support/life/simulation.ts";
+import { MARKS } from "../../test/support/life/marks.ts";
+import {
+  ACTION_NAMES,
+  drawActions,
+  drawRestores,
+  simulateLife,
+} from "../../test/support/life/simulation.ts";
 import { numberOption } from "./sim/options.ts";
 
 const { values } = parseArgs({
@@ -13,6 +22,7 @@ const { values } = parseArgs({
     from: { type: "string", default: "1" },
     seeds: { type: "string", default: "100" },
     seconds: { type: "string", default: "Infinity" },
+    restores: { type: "boolean", default: false },
   },
 });
 const from = numberOption("from", values.from);
@@ -24,9 +34,9 @@ const count = (key: string) => counts.set(key, (counts.get(key) ?? 0) + 1);
 let failures = 0;
 let seed = from;
 for (; seed < before && performance.now() < endsAt; seed++) {
-  const actions = drawActions(seed);
+  const actions = values.restores ? drawRestores(seed) : drawActions(seed);
   try {
-    await simulateLife(seed, actions);
+    for (const mark of (await simulateLife(seed, actions)).reached) count(mark);
   } catch (error) {
     failures += 1;
     console.error(before === from + 1 ? error : String(error));
@@ -46,6 +56,7 @@ for (const [at, action] of ACTION_NAMES.entries()) {
     keys.map((key) => counts.get(key) ?? 0),
   );
 }
+for (const mark of MARKS) console.log(`${String(counts.get(mark) ?? 0).padStart(5)} ${mark}`);
 console.log(`seeds ${from} to ${seed - 1}: ${failures} failed`);
 process.exitCode = failures === 0 ? 0 : 1;
 

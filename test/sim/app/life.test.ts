@@ -4,8 +4,10 @@
  */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { type Action, simulateLife } from "../../support/life/simulation.ts";
+import { MARKS } from "../../support/life/marks.ts";
+import { type Action, drawRestores, simulateLife } from "../../support/life/simulation.ts";
 import { property } from "../../support/property.ts";
+import { Reached } from "../../support/reached.ts";
 import { isNightly, nightlyOnly, seedsUpTo } from "../../support/seeds.ts";
 
 test.each(isNightly ? seedsUpTo(12) : [1])(
@@ -43,7 +45,7 @@ test.each([
   ["a crash during a write", "kill", 10, "crashesAtWrite"],
   ["a full volume", "fill a volume", 8, "fullVolumes"],
 ] as const)("an archive survives %s", async (_, action, times, fault) => {
-  const fired = await simulateLife(1, Array(times).fill(action));
+  const { fired } = await simulateLife(1, Array(times).fill(action));
   expect(fired[fault]).toBeGreaterThan(0);
 });
 
@@ -54,8 +56,9 @@ const DISASTERS: typeof COMBINATIONS = [
   ["a restore repeats no number of an omitted archive whose member joins", ["omit archives"]],
 ];
 
+const seeds = fc.noShrink(fc.noBias(fc.integer({ min: 1, max: 1_000_000 })));
+
 for (const [name, actions] of DISASTERS) {
-  const seeds = fc.noShrink(fc.noBias(fc.integer({ min: 1, max: 1_000_000 })));
   property(
     name,
     fc.asyncProperty(seeds, async (seed) => {
@@ -64,3 +67,18 @@ for (const [name, actions] of DISASTERS) {
     { runs: isNightly ? 4 : 1 },
   );
 }
+
+const RESTORE_RUNS = 8;
+const reached = new Reached();
+
+property(
+  "without an acceptance, a restore repeats no number and loses no order that its files know",
+  fc.asyncProperty(seeds, async (seed) => {
+    for (const mark of (await simulateLife(seed, drawRestores(seed))).reached) reached.note(mark);
+  }),
+  {
+    runs: isNightly ? 30 : RESTORE_RUNS,
+    quickRuns: 1,
+    afterRuns: reached.require(RESTORE_RUNS, MARKS),
+  },
+);

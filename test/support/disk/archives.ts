@@ -8,7 +8,11 @@ import {
   openBaseChain,
   readChain,
 } from "../../../src/app/archive/reading/chain.ts";
-import { applyArchive, applyFreshest } from "../../../src/app/archive/reading/freshest.ts";
+import {
+  applyArchive,
+  applyFreshest,
+  type RestoreChoices,
+} from "../../../src/app/archive/reading/freshest.ts";
 import type { ReplayedBackup, ReplayOptions } from "../../../src/app/archive/reading/replay.ts";
 import { listIfExists } from "../../../src/lib/disk/disk.ts";
 import type { MachineState } from "../../../src/machine/state.ts";
@@ -70,10 +74,15 @@ export async function restore(
 }
 
 /** Restores copies of several archives. */
-export async function restoreFreshest(disks: readonly FaultyDisk[], until?: Date) {
+export async function restoreFreshest(
+  disks: readonly FaultyDisk[],
+  until?: Date | string,
+  options: Omit<RestoreChoices, "until"> = {},
+) {
   const copies = await Promise.all(disks.map(copyArchive));
   const places = copies.map((disk) => ({ disk, root: ARCHIVE }));
-  return addReaders(await applyFreshest(places, { until: until && parsePoint("until", until) }));
+  const point = until === undefined ? undefined : parsePoint("until", until);
+  return addReaders(await applyFreshest(places, { ...options, until: point }));
 }
 
 export async function addReaders(restored: ReplayedBackup) {

@@ -1,10 +1,11 @@
 /** The copy of an archive in object storage, which outlives the archive's volume. */
 import { BASES_FOLDER, VANISHED_FILE } from "../../../src/app/archive/files/bases.ts";
 import { removeIfExists } from "../../../src/lib/disk/disk.ts";
-import { ARCHIVE, copyArchive, listPaths, restore, writeFile } from "../disk/archives.ts";
+import { ARCHIVE, copyArchive, listPaths, writeFile } from "../disk/archives.ts";
 import { checkEnd, noteBases, waitForArchives, waitForBase } from "./checks.ts";
 import { type Deployment, PODS, Volume } from "./deployment.ts";
 import { loseOneDisk } from "./disasters.ts";
+import { restore } from "./restores.ts";
 import { emptyDisks, restoreEnd, resume } from "./succession.ts";
 
 /** Replaces an archive's volume or its whole machine. The copy keeps its destination. */
@@ -18,7 +19,7 @@ export async function replaceArchiveVolume(life: Deployment, pod: number): Promi
   await (prng.chance(0.5) ? loseOneDisk(life, pod) : confirmVanished(life, pod));
   await waitForArchives(life);
   await upload(life, pod, bucket);
-  checkEnd(life, await restore(bucket.disk), [bucket]);
+  checkEnd(life, await restore([bucket.disk]), [bucket]);
   if (prng.chance(0.6)) return;
 
   // The whole site is lost, so the copy is all that remains.

@@ -7,32 +7,35 @@ import type { ArchivedChange } from "../../../src/app/archive/reading/chain.ts";
 import { OracleError } from "../../../src/lib/base/errors.ts";
 import { formatCursor } from "../../../src/machine/feed.ts";
 import type { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
-import { ARCHIVE, copyArchive, listChanges, restore, toTableReader } from "../disk/archives.ts";
+import { ARCHIVE, copyArchive, listChanges, toTableReader } from "../disk/archives.ts";
 import { type Deployment, KEEP_MS, PODS, type Volume } from "./deployment.ts";
 import { type Event, findIncluded, type ReadTable, toNextNumbers, toTables } from "./model.ts";
 import { findHighest } from "./numbers.ts";
+import { LEDGER } from "./releases.ts";
+import { addLedger, type Restored, restore } from "./restores.ts";
 
-export type Restored = Awaited<ReturnType<typeof restore>>;
+type Acceptance = Pick<Restored, "isLossAccepted">;
 
 /** Records what each node reports about its archive. */
 export function notePromises(life: Deployment): void {
   for (const pod of life.runningPods) {
     const { ranges = [] } = life.cluster.node(pod).status().archive ?? {};
-    const { promisedTimes, promisedEvents } = life.volumeOf(pod);
+    const volume = life.volumeOf(pod);
     const inner = life.model.allEvents.flatMap(({ fromMs }) => [fromMs - 1, fromMs]);
     for (const range of ranges) {
       const from = range.from.getTime();
       const through = range.through.getTime();
       for (const ms of [from, through, ...inner]) {
-        if (from <= ms && ms <= through && ms <= life.nowMs) promisedTimes.add(ms);
+        if (from <= ms && ms <= through && ms <= life.nowMs) volume.promisedTimes.add(ms);
       }
     }
     const throughMs = ranges.at(-1)?.through.getTime() ?? 0;
     // "An archive restores every point in its range": a time depends on the node's clock.
     if (throughMs > life.nowMs) continue;
-    for (const event of life.model.events) {
-      if (event.throughMs < throughMs) promisedEvents.add(event);
-    }
+    volume.promise(
+      life.model.events.filter((event) => event.throughMs < throughMs),
+      life.model.grants.filter((grant) => grant.throughMs < throughMs),
+    );
   }
 }
 
@@ -58,12 +61,12 @@ export async function checkArchive(life: Deployment, pod: number): Promise<void>
   const { ranges = [] } = life.cluster.node(pod).status().archive ?? {};
   if (ranges.length === 0) return;
   const disk = await copyArchive(volume.disk);
-  checkEnd(life, await restore(disk), [volume]);
+  checkEnd(life, await restore([disk]), [volume]);
   const times = listTimes(life, volume, life.nowMs - KEEP_MS);
   for (const ms of times.length === 0
     ? []
     : [Math.min(...times), life.pick(times), life.pick(times.slice(-6))]) {
-    const restoring = restore(disk, new Date(ms));
+    const restoring = restore([disk], new Date(ms));
     // archive.md, "Limits": a restore refuses a time that a wrong clock has made ambiguous.
     const restored = await (life.hasWrongTimes ? restoring.catch(allowRefusal) : restoring);
     if (restored !== undefined) checkTime(life, restored, ms, [volume]);
@@ -74,7 +77,9 @@ export async function checkArchive(life: Deployment, pod: number): Promise<void>
 /** Checks a restore to the end of archives, and returns the events that it has. */
 export function checkEnd(life: Deployment, restored: Restored, volumes: readonly Volume[]) {
   const included = findIncluded(life.model.events, restored.readTable);
-  assert.deepEqual(listLost(life, included, volumes), [], "a restore has every archived command");
+  const lost = omitAccepted(restored, listLost(life, included, volumes));
+  assert.deepEqual(lost, [], "a restore has every archived command");
+  checkRefusal(restored, life.model.events, included);
   checkNumbers(restored, included, volumes);
   return included;
 }
@@ -89,13 +94,31 @@ export function checkTime(
   const events = life.model.eventsAt(ms);
   const allowed = events.filter(({ fromMs, isMisdated }) => fromMs <= ms || isMisdated);
   const included = findIncluded(allowed, restored.readTable);
-  const missing = events.filter((each) => each.throughMs < ms && !included.includes(each));
+  const missing = omitAccepted(restored, events).filter(
+    (each) => each.throughMs < ms && !included.includes(each),
+  );
+  checkRefusal(restored, events, included);
   // "An archive restores every point in its range": a time depends on the leader's clock.
   const isExcused = missing.every((each) => each.isMisdated);
   const report = [...restored.archived.lines, ...restored.warnings].join("\n");
   if (!isExcused) assert.deepEqual(missing, [], `a restore has all before ${ms}:\n${report}`);
   checkNumbers(restored, included, volumes);
   return included;
+}
+
+/** Returns the events without those whose loss the operator has accepted. */
+export function omitAccepted({ isLossAccepted }: Acceptance, events: readonly Event[]) {
+  return events.filter(({ kind }) => kind !== "order" || !isLossAccepted);
+}
+
+/** Checks that the operator was asked to accept a loss only if there is one. */
+export function checkRefusal(
+  restored: Acceptance,
+  events: readonly Event[],
+  included: readonly Event[],
+) {
+  const lacksOrders = events.some((each) => each.kind === "order" && !included.includes(each));
+  assert(lacksOrders || !restored.isLossAccepted, "a restore that has every order is not refused");
 }
 
 /**
@@ -167,7 +190,8 @@ export async function readProduction(life: Deployment): Promise<ReadTable> {
   const node = await life.findLeader();
   await node.read(() => undefined);
   const { machines, retired } = node.parts;
-  return toTableReader((name) => Object(machines[name] ?? retired[name]).state);
+  const readTable = toTableReader((name) => Object(machines[name] ?? retired[name]).state);
+  return addLedger(readTable, Object(machines)[LEDGER]);
 }
 
 /** Accepts the refusal of a restore. Each caller cites the limit that allows it. */
@@ -198,7 +222,7 @@ async function checkCursor(life: Deployment, disk: FaultyDisk, volume: Volume): 
   const change = life.pick(changes);
   const first = findEvent(events, change);
   assert(first !== undefined, "the archive has only changes that a caller made");
-  const restored = await restore(disk, formatCursor(change.cursor));
+  const restored = await restore([disk], formatCursor(change.cursor));
   const isAfter = (event: Event) =>
     event === first || (first.kind === "put" && event.fromMs > first.throughMs);
   // archive.md, "Limits": the time from a migration to the next base cannot be restored, so a
@@ -211,7 +235,7 @@ async function checkCursor(life: Deployment, disk: FaultyDisk, volume: Volume): 
     events.filter((event) => !isAfter(event) && event !== migration),
     restored.readTable,
   );
-  const missing = events.filter(
+  const missing = omitAccepted(restored, events).filter(
     (each) => each.throughMs < first.fromMs && !included.includes(each),
   );
   if (missing[0] !== migration) {

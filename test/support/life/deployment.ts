@@ -12,15 +12,24 @@ import { DIRECTORY, SEGMENT_BYTES } from "../../../src/testing/failover/node.ts"
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { spend } from "../client/app-wires.ts";
 import { ARCHIVE } from "../disk/archives.ts";
-import { type Event, Model, toNextNumbers } from "./model.ts";
+import { proposeOrder } from "../hand-written-ledger.ts";
+import type { Mark } from "./marks.ts";
+import { type Event, type Grant, Model, toNextNumbers } from "./model.ts";
 import { findHighest, type NextNumbers } from "./numbers.ts";
-import { processor, type Release, SEQUENCE, TICKETS, toOptions } from "./releases.ts";
+import {
+  LEDGER,
+  ORDERS,
+  processor,
+  type Release,
+  SEQUENCE,
+  TICKETS,
+  toOptions,
+} from "./releases.ts";
 
 export const PODS = [1, 2, 3];
 export const KEEP_MS = 150_000;
 export const ERASE_MS = 4 * KEEP_MS;
 const ARCHIVE_OPTION = { directory: ARCHIVE, keepDays: KEEP_MS / DAY_MS };
-const FIRST_RELEASE: Release = { version: 1, hasC: false, isBRetired: false };
 /** Few ticks and heartbeats make a virtual second cheap. */
 const CORE = {
   tickMs: 125,
@@ -44,9 +53,18 @@ export class Volume {
   readonly promisedEvents = new Set<Event>();
   /** The numbers in the base backups. */
   backedUp: NextNumbers = new Map();
+  /** The numbers of the reported grants. */
+  granted: NextNumbers = new Map();
 
   get promisedNumbers(): NextNumbers {
-    return findHighest([this.backedUp, toNextNumbers([...this.promisedEvents])]);
+    const puts = [...this.promisedEvents].filter(({ kind }) => kind === "put");
+    return findHighest([this.backedUp, this.granted, toNextNumbers(puts)]);
+  }
+
+  promise(events: readonly Event[], grants: readonly Grant[]): void {
+    for (const event of events) this.promisedEvents.add(event);
+    const numbers = grants.map(({ key, next }) => new Map([[key, next]]));
+    this.granted = findHighest([this.granted, ...numbers]);
   }
 
   /** Takes over the promises of a volume whose files were copied to this one. */
@@ -54,12 +72,14 @@ export class Volume {
     for (const ms of source.promisedTimes) this.promisedTimes.add(ms);
     for (const event of source.promisedEvents) this.promisedEvents.add(event);
     this.backedUp = findHighest([this.backedUp, source.backedUp]);
+    this.granted = findHighest([this.granted, source.granted]);
   }
 
   forgetPromises(): void {
     this.promisedTimes.clear();
     this.promisedEvents.clear();
     this.backedUp = new Map();
+    this.granted = new Map();
   }
 
   /** Returns a copy of this volume, which must not be mounted. */
@@ -107,7 +127,10 @@ export class Deployment {
   readonly oldTransfers: string[] = [];
   /** How often the faults that depend on a later write have fired. */
   readonly fired = { crashesAtWrite: 0, fullVolumes: 0 };
-  release = FIRST_RELEASE;
+  readonly reached = new Set<Mark>();
+  /** The keys of `getSeq`. */
+  readonly ticketKeys = [TICKETS];
+  release: Release;
   /** Whether a wrong time may have been stored permanently, so that a time may be refused. */
   hasWrongTimes = false;
   client: ReturnType<Cluster["connect"]>;
@@ -115,18 +138,28 @@ export class Deployment {
   readonly #outsiders: Node[] = [];
   #nextId = 0;
 
-  private constructor(cluster: Cluster, volumes: Map<number, Volume>, prng: Prng) {
+  private constructor(
+    cluster: Cluster,
+    volumes: Map<number, Volume>,
+    prng: Prng,
+    release: Release,
+  ) {
+    this.release = release;
     this.cluster = cluster;
     this.volumes = volumes;
     this.prng = prng;
     this.client = cluster.connect({ deadlineMs: 60_000 });
   }
 
-  static async start(seed: number, { erases }: { erases: boolean }): Promise<Deployment> {
+  static async start(
+    seed: number,
+    { erases, hasLedger }: { erases: boolean; hasLedger: boolean },
+  ): Promise<Deployment> {
+    const release = { version: 1, hasC: false, isBRetired: false, hasLedger };
     const prng = createPrng(seed);
     const volumes = new Map(PODS.map((id) => [id, new Volume()]));
     const cluster = await TestCluster.start({
-      ...toOptions(FIRST_RELEASE),
+      ...toOptions(release),
       seed,
       core: CORE,
       deadlineMs: 60_000,
@@ -139,7 +172,7 @@ export class Deployment {
       }),
     });
     processor.spend = (ms) => spend(cluster, ms);
-    return new Deployment(cluster, volumes, prng);
+    return new Deployment(cluster, volumes, prng, release);
   }
 
   get nowMs(): number {
@@ -168,7 +201,7 @@ export class Deployment {
 
   /** Calls one or two machines concurrently, `times` times. Every call must succeed. */
   async call(times = 2): Promise<void> {
-    const names = Object.keys(toOptions(this.release).machines);
+    const names = Object.keys(toOptions(this.release).expose);
     for (let count = 0; count < times; count++) {
       const machines = new Set([this.pick(names), this.pick(names)]);
       await Promise.all([...machines].map((machine) => this.put(machine)));
@@ -187,14 +220,45 @@ export class Deployment {
     this.model.add({ kind: "put", id: input.id, machine, number, timestamp, ...times });
   }
 
+  /** Takes numbers that no feed has: tickets of an old or a new key, and perhaps an order. */
+  async takeNumbers(count: number): Promise<void> {
+    const key = this.prng.chance(0.25) ? this.addTicketKey() : this.pick(this.ticketKeys);
+    await this.takeTickets(count, key);
+    if (this.prng.chance(0.5)) await this.order();
+  }
+
+  addTicketKey(): string {
+    const key = `${TICKETS}/${2030 + this.ticketKeys.length}`;
+    this.ticketKeys.push(key);
+    return key;
+  }
+
   /** Takes numbers with `getSeq`. No node may fail in the meantime. */
-  async takeTickets(count: number): Promise<void> {
+  async takeTickets(count: number, key = this.pick(this.ticketKeys)): Promise<void> {
     const { numbers } = this.model;
     const { floor } = numbers;
     // A leader can wait 5 s for the checks, and a refusal after a timeout has an unknown outcome.
     const client = this.cluster.client({ deadlineMs: 60_000, attemptTimeoutMs: 6_000 });
-    const { start } = await client.getSeq(TICKETS, count).finally(() => client.close());
-    for (let at = 0; at < count; at++) numbers.add(TICKETS, start + BigInt(at), floor);
+    const { start } = await client.getSeq(key, count).finally(() => client.close());
+    for (let at = 0; at < count; at++) numbers.add(key, start + BigInt(at), floor);
+    this.model.grants.push({ key, next: start + BigInt(count), throughMs: this.nowMs });
+  }
+
+  /** Places an order, if the release has the ledger. No node may fail in the meantime. */
+  async order(): Promise<void> {
+    if (!this.release.hasLedger) return;
+    const { numbers } = this.model;
+    const { floor } = numbers;
+    const id = this.#nextId++;
+    const fromMs = this.nowMs;
+    const answer = await this.cluster.until("the ledger answers", async () =>
+      proposeOrder(Object((await this.findLeader()).machines)[LEDGER], { id: `${id}`, cents: 1 }),
+    );
+    assert(answer.type !== "too-small");
+    const number = BigInt(answer.number);
+    numbers.add(ORDERS, number, floor);
+    this.model.add({ kind: "order", machine: LEDGER, id, number, fromMs, throughMs: this.nowMs });
+    this.model.grants.push({ key: ORDERS, next: number + 1n, throughMs: this.nowMs });
   }
 
   /** Records an event that took no number, and has just ended. */
@@ -243,7 +307,7 @@ export class Deployment {
       {
         directory: DIRECTORY,
         init,
-        machines,
+        machines: machines(),
         retired,
         archive: ARCHIVE_OPTION,
         core: CORE,
@@ -265,6 +329,7 @@ export class Deployment {
 
   /** Writes rows on an outsider, and takes more numbers than production will in the meantime. */
   async useOutsider(node: Node): Promise<void> {
+    this.model.numbers.hasUnrecorded = true;
     const put = () => Object(node.machines).a.put({ id: this.#nextId++, bytes: 1 });
     await Promise.all(Array.from({ length: 10 }, put));
   }

@@ -1,35 +1,34 @@
 /** The losses of disks, and the restores and recoveries that follow them. */
 import assert from "node:assert/strict";
 import { compareWithDisk } from "../../../src/app/archive/reading/freshest.ts";
-import { EXIT, ExitError } from "../../../src/lib/base/exit-codes.ts";
+import { instantiate } from "../../../src/app/node/open.ts";
+import { ExitError } from "../../../src/lib/base/exit-codes.ts";
+import type { GrantedSince } from "../../../src/recovery/plan.ts";
 import { recover } from "../../../src/recovery/quorum-loss/recover.ts";
 import { silentReporter } from "../../../src/recovery/reporter.ts";
 import { DIRECTORY } from "../../../src/testing/failover/node.ts";
-import { ARCHIVE, copyArchive, restore, restoreFreshest } from "../disk/archives.ts";
+import type { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
+import { ARCHIVE } from "../disk/archives.ts";
 import {
   allowRefusal,
   checkEnd,
   checkProduction,
+  checkRefusal,
   checkTime,
   listLost,
   listTimes,
   notePromises,
+  omitAccepted,
   readProduction,
   waitForArchives,
 } from "./checks.ts";
 import { type Deployment, KEEP_MS, PODS, type Volume } from "./deployment.ts";
 import { findIncluded } from "./model.ts";
-import {
-  createDataDisk,
-  deleteOldFiles,
-  drawRecords,
-  listRecords,
-  type Records,
-  regrow,
-  takeBackup,
-  toGrantedSince,
-} from "./operator.ts";
-import { emptyDisks, restoreEnd, resume } from "./succession.ts";
+import { createDataDisk, deleteOldFiles, regrow, takeBackup } from "./operator.ts";
+import { allowUsageError, drawRecords, LIMITS, type Records, runWithRecords } from "./records.ts";
+import { LEDGER, toOptions } from "./releases.ts";
+import { restore } from "./restores.ts";
+import { emptyDisks, listKnown, restoreEnd, resume } from "./succession.ts";
 
 export async function loseOneDisk(life: Deployment, pod: number): Promise<void> {
   life.crash(pod);
@@ -50,32 +49,53 @@ export async function recoverFrom(
   given: readonly Volume[],
   records: Records,
 ): Promise<void> {
-  const disk = (await emptyDisks(life)).get(pod) ?? assert.fail();
-  const places = given.map((volume) => ({ disk: volume.disk, root: ARCHIVE }));
-  try {
-    await recover({
-      dataDir: DIRECTORY,
-      since: toGrantedSince(life, records),
-      compareArchives: (inheritance) => compareWithDisk(places, inheritance),
-      onDisk: async () => undefined,
-      reporter: silentReporter,
-      oldMachinesAreOff: true,
-      readTls: async () => undefined,
-      simulated: { disk, nowMs: life.nowMs, whoListens: async () => ({ type: "nobody" }) },
-    });
-  } catch (error) {
-    // application-recovery.md, "The procedure": if an archive is fresher, it is restored instead.
-    const isRefusal = error instanceof ExitError && error.exitCode === EXIT.usage;
-    if (!isRefusal || given.length === 0) throw error;
+  const survivor = (await emptyDisks(life)).get(pod) ?? assert.fail();
+  // Trials on copies, without a list, tell the causes of a refusal apart.
+  const isRefused = async (acceptOutdated: readonly string[]) => {
+    const copy = survivor.powerCut("keeps");
+    const trial = runRecover(life, copy, given, acceptOutdated, { ...LIMITS, skip: 0 });
+    return (await trial.catch(allowUsageError)) instanceof ExitError;
+  };
+  const isLossAccepted = given.length > 0 && (await isRefused([]));
+  // application-recovery.md, "The procedure": if an archive is fresher, it is restored instead.
+  if (isLossAccepted && (await isRefused([LEDGER]))) {
     return resume(life, await restoreEnd(life, given, records));
   }
+  const disk = survivor.kill();
+  const { stated } = await runWithRecords(life, records, listKnown([], given), (since) =>
+    runRecover(life, disk, given, isLossAccepted ? [LEDGER] : [], since),
+  );
   await deleteOldFiles(disk);
   const startedMs = life.nowMs;
   life.cluster.swapDisk(pod, disk);
   await life.deploy(pod);
   const kept = findIncluded(life.model.events, await readProduction(life));
-  assert.deepEqual(listLost(life, kept, given), [], "a recovery has every archived command");
-  await resume(life, { first: [pod], startedMs, kept, given, known: [listRecords(life, records)] });
+  const lost = omitAccepted({ isLossAccepted }, listLost(life, kept, given));
+  assert.deepEqual(lost, [], "a recovery has every archived command");
+  checkRefusal({ isLossAccepted }, life.model.events, kept);
+  await resume(life, { first: [pod], startedMs, kept, given, known: [stated] });
+}
+
+function runRecover(
+  life: Deployment,
+  disk: FaultyDisk,
+  given: readonly Volume[],
+  acceptOutdated: readonly string[],
+  since: GrantedSince,
+) {
+  const places = given.map((volume) => ({ disk: volume.disk, root: ARCHIVE }));
+  const { release } = life;
+  return recover({
+    dataDir: DIRECTORY,
+    since,
+    instances: release.hasLedger ? instantiate(toOptions(release).machines()) : undefined,
+    compareArchives: (inheritance) => compareWithDisk(places, inheritance, acceptOutdated),
+    onDisk: async () => undefined,
+    reporter: silentReporter,
+    oldMachinesAreOff: true,
+    readTls: async () => undefined,
+    simulated: { disk, nowMs: life.nowMs, whoListens: async () => ({ type: "nobody" }) },
+  });
 }
 
 /** Restores all archives or, in a hurry, only that of `pod`. */
@@ -97,7 +117,7 @@ export async function loseAllDisks(life: Deployment, pod: number): Promise<void>
  */
 export async function restorePoint(life: Deployment, pod: number): Promise<void> {
   await checkProduction(life);
-  const backup = await takeBackup(life);
+  const readFile = await takeBackup(life);
   const backupMs = life.nowMs;
   await life.call(4);
   await waitForArchives(life);
@@ -106,7 +126,7 @@ export async function restorePoint(life: Deployment, pod: number): Promise<void>
   const earliestMs = life.prng.chance(0.5) ? backupMs : life.nowMs - KEEP_MS;
   const ms = life.pick(listTimes(life, life.volumeOf(pod), earliestMs));
   const restoreAll = () =>
-    restoreFreshest(
+    restore(
       given.map(({ disk }) => disk),
       new Date(ms),
     );
@@ -115,15 +135,13 @@ export async function restorePoint(life: Deployment, pod: number): Promise<void>
   await emptyDisks(life);
   const restored = await restoreAll();
   const kept = checkTime(life, restored, ms, given);
-  life.cluster.swapDisk(1, await createDataDisk(life, restored, "none"));
+  life.cluster.swapDisk(1, (await createDataDisk(life, restored, "none")).result);
   await resume(life, { first: [1], startedMs: life.nowMs, kept, given, known: [] });
   await waitForArchives(life);
   const volume = life.volumeOf(pod);
   // The file may be from the discarded history, and histories cannot be merged
   // (application-recovery.md, "If a node refuses its archive").
-  const withFile = await restore(await copyArchive(volume.disk), undefined, backup).catch(
-    allowRefusal,
-  );
+  const withFile = await restore([volume.disk], undefined, readFile).catch(allowRefusal);
   if (withFile !== undefined) checkEnd(life, withFile, [volume]);
 }
 
@@ -131,6 +149,6 @@ export async function restorePoint(life: Deployment, pod: number): Promise<void>
 async function makeLastCalls(life: Deployment, pod: number): Promise<void> {
   if (life.prng.chance(0.6)) life.crash(pod);
   await life.call(3);
-  await life.takeTickets(3);
+  await life.takeNumbers(3);
   notePromises(life);
 }

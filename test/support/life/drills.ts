@@ -1,9 +1,9 @@
 /** Drills that run with production's archive directories. None may stop production. */
 import assert from "node:assert/strict";
-import { copyArchive, restore } from "../disk/archives.ts";
 import { checkArchive, waitForArchives } from "./checks.ts";
 import { type Deployment, PODS } from "./deployment.ts";
-import { assignArchives, createDataDisk } from "./operator.ts";
+import { assignArchives, createDataDisk, createDrillDisk } from "./operator.ts";
+import { restore } from "./restores.ts";
 import { emptyDisks, isRefused, restoreEnd, resume } from "./succession.ts";
 
 /** Starts an unmarked drill with the archive of a pod, which is down for part of that time. */
@@ -12,7 +12,7 @@ export async function startDrill(life: Deployment, pod: number): Promise<void> {
   const volume = life.volumeOf(pod);
   const isDownFirst = prng.chance(0.3);
   if (isDownFirst) cluster.kill(pod);
-  const data = await createDataDisk(life, await restore(await copyArchive(volume.disk)), "none");
+  const { result: data } = await createDataDisk(life, await restore([volume.disk]), "none");
   if (prng.chance(0.7)) await life.call();
   const drill = await life.startOutsider(data, volume);
   // Without the mark, the drill itself stops if the archive has later numbers ("Outdated data
@@ -38,8 +38,8 @@ export async function startDrill(life: Deployment, pod: number): Promise<void> {
 export async function startMarkedDrill(life: Deployment, pod: number): Promise<void> {
   const { cluster, prng } = life;
   const volume = life.volumeOf(pod);
-  const restored = await restore(await copyArchive(volume.disk));
-  const data = await createDataDisk(life, restored, "none", { drill: true });
+  const restored = await restore([volume.disk]);
+  const data = await createDrillDisk(life, restored);
   if (prng.chance(0.5)) await waitForArchives(life);
   const isDisaster = prng.chance(0.3);
   if (isDisaster) await emptyDisks(life);

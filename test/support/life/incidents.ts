@@ -4,11 +4,12 @@ import { readBaseBackup } from "../../../src/app/archive/files/base-backup.ts";
 import { listBases } from "../../../src/app/archive/files/base-list.ts";
 import { DAY_MS } from "../../../src/lib/platform/format.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
-import { ARCHIVE, copyArchive, listPaths, restore, writeFile } from "../disk/archives.ts";
-import { allowRefusal, checkArchive, checkEnd, notePromises } from "./checks.ts";
+import { ARCHIVE, copyArchive, listPaths, writeFile } from "../disk/archives.ts";
+import { allowRefusal, checkArchive, checkEnd, notePromises, omitAccepted } from "./checks.ts";
 import { type Deployment, KEEP_MS, PODS, Volume } from "./deployment.ts";
 import { findIncluded } from "./model.ts";
 import type { Release } from "./releases.ts";
+import { restore } from "./restores.ts";
 
 /** "An archive restores every point in its range" allows a minute to notice a damaged file. */
 const NOTICE_MS = 61_000;
@@ -153,7 +154,7 @@ export async function copyLiveArchive(life: Deployment, pod: number): Promise<vo
     await life.call();
   }
   try {
-    checkEnd(life, await restore(copy), [volume]);
+    checkEnd(life, await restore([copy]), [volume]);
   } catch (error) {
     // archive.md, "Copy an archive to object storage": only a copy in that order is complete.
     if (isAsDocumented) throw error;
@@ -169,7 +170,7 @@ async function checkShortCopy(life: Deployment, copy: FaultyDisk): Promise<void>
   const startMs = base?.fromMs ?? 0;
   const times = [startMs, ...events.map(({ fromMs }) => fromMs).filter((ms) => ms > startMs)];
   for (const ms of times.toReversed().filter((each) => !life.model.isDisputed(each))) {
-    const restored = await restore(copy, new Date(ms)).catch(allowRefusal);
+    const restored = await restore([copy], new Date(ms)).catch(allowRefusal);
     if (restored === undefined) continue;
     const allowed = events.filter(({ fromMs }) => fromMs <= ms);
     const included = findIncluded(allowed, restored.readTable);
@@ -178,7 +179,7 @@ async function checkShortCopy(life: Deployment, copy: FaultyDisk): Promise<void>
     const backup = base && ms === startMs ? await readBaseBackup(copy, ARCHIVE, base) : undefined;
     const completeBeforeMs = backup?.application.exportedAtMs ?? ms;
     const earlier = allowed.filter((event) => event.throughMs < completeBeforeMs);
-    const missing = earlier.filter((event) => !included.includes(event));
+    const missing = omitAccepted(restored, earlier).filter((event) => !included.includes(event));
     assert.deepEqual(missing, [], "a short copy has every command before a time that it restores");
     return;
   }

@@ -1,15 +1,18 @@
 /** What a less careful operator does in a disaster. */
 import assert from "node:assert/strict";
 import { OracleError } from "../../../src/lib/base/errors.ts";
-import { copyArchive, restore } from "../disk/archives.ts";
 import { notePromises, waitForArchives, waitForBase } from "./checks.ts";
 import { type Deployment, PODS } from "./deployment.ts";
 import { loseOneDisk, recoverFrom } from "./disasters.ts";
-import { createDataDisk, drawRecords, listRecords, TOO_LOW, takeBackup } from "./operator.ts";
+import { createDataDisk, takeBackup } from "./operator.ts";
+import { drawRecords, TOO_LOW } from "./records.ts";
+import { restore } from "./restores.ts";
 import { emptyDisks, restoreEnd, resume } from "./succession.ts";
 
 /** Long enough for two nodes to elect a leader and to answer. */
 const OLD_NODES_MS = 4_000;
+/** Long enough for an archive to be flushed. */
+const FLUSH_MS = 1_000;
 
 /** Puts back snapshots of all data volumes, and keeps the archives. */
 export function rollBackVolumes(life: Deployment, pod: number): Promise<void> {
@@ -42,9 +45,9 @@ export async function rollBackOneVolume(life: Deployment, pod: number): Promise<
 /** Restores a pod that has lost its disk, instead of letting it join. The others must not notice. */
 export async function restoreOneMember(life: Deployment, pod: number): Promise<void> {
   const { cluster } = life;
-  const restored = await restore(await copyArchive(life.volumeOf(pod).disk));
+  const restored = await restore([life.volumeOf(pod).disk]);
   life.crash(pod);
-  cluster.swapDisk(pod, await createDataDisk(life, restored, drawRecords(life)));
+  cluster.swapDisk(pod, (await createDataDisk(life, restored, drawRecords(life))).result);
   await life.call();
   assert.deepEqual(cluster.faults, []);
   const others = PODS.filter((id) => id !== pod);
@@ -65,15 +68,16 @@ export async function restoreOneMember(life: Deployment, pod: number): Promise<v
 
 /** Restores a backup file without the newer archives, and starts alongside them. */
 export async function restoreOldBackup(life: Deployment): Promise<void> {
-  const backup = await takeBackup(life);
+  const readFile = await takeBackup(life);
   const kept = [...life.model.events];
   const backedUp = life.model.numbers.floor;
   await issueMore(life);
   await emptyDisks(life);
-  const records = life.pick(TOO_LOW);
-  life.cluster.swapDisk(1, await createDataDisk(life, backup, records));
-  const known = [backedUp, listRecords(life, records)];
-  await resume(life, { first: [1], startedMs: life.nowMs, kept, given: [], known });
+  const { result, stated } = await createDataDisk(life, readFile(), drawRecords(life), backedUp);
+  life.cluster.swapDisk(1, result);
+  const known = [backedUp, stated];
+  const onStop = () => life.reached.add("an old backup stops alongside a newer archive");
+  await resume(life, { first: [1], startedMs: life.nowMs, kept, given: [], known, onStop });
 }
 
 /** Restores only the archive of a pod that stopped before the others. */
@@ -147,13 +151,14 @@ async function rollBack(life: Deployment, pod: number, withArchive: readonly num
 async function issueMore(life: Deployment): Promise<void> {
   if (life.prng.chance(0.25)) return archiveTickets(life);
   await life.call(3);
+  await life.takeNumbers(3);
   await waitForArchives(life, life.runningPods);
 }
 
-/** Issues numbers that no feed has, but only a base backup. */
+/** Issues numbers that no feed has, and archives them with or without a base backup. */
 async function archiveTickets(life: Deployment): Promise<void> {
   await life.findLeader();
-  await life.takeTickets(10);
-  await waitForBase(life);
+  await life.takeNumbers(10);
+  await (life.prng.chance(0.5) ? waitForBase(life) : life.cluster.pass(FLUSH_MS));
   notePromises(life);
 }

@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { inspect, isDeepStrictEqual } from "node:util";
 import { findHighest, type NextNumbers, Numbers } from "./numbers.ts";
-import { KEYS, MACHINES, SEQUENCE } from "./releases.ts";
+import { KEYS, MACHINES, ORDERS, SEQUENCE } from "./releases.ts";
 
 export interface Event {
-  readonly kind: "put" | "migration" | "purge" | "revert";
+  readonly kind: "put" | "order" | "migration" | "purge" | "revert";
   readonly machine: string;
   /** The key in the table `log`. A migration has its negated version. */
   readonly id: number;
@@ -19,6 +19,14 @@ export interface Event {
   readonly isMisdated?: boolean;
 }
 
+/** Numbers that no feed has, because `getSeq` or the hand-written machine took them. */
+export interface Grant {
+  readonly key: string;
+  readonly next: bigint;
+  /** The time of the answer. */
+  readonly throughMs: number;
+}
+
 export type ReadTable = (machine: string, table: string) => ReadonlyMap<unknown, unknown>;
 
 export class Model {
@@ -26,6 +34,8 @@ export class Model {
   readonly #eras = [{ fromMs: 0, events: [] as Event[] }];
   readonly #disputes: { fromMs: number; throughMs: number }[] = [];
   readonly numbers = new Numbers();
+  /** The grants of the current cluster. */
+  grants: Grant[] = [];
 
   /** The history of the current cluster. */
   get events(): readonly Event[] {
@@ -48,6 +58,7 @@ export class Model {
 
   beginCluster(fromMs: number, kept: readonly Event[]): void {
     this.#eras.push({ fromMs, events: [...kept] });
+    this.grants = [];
   }
 
   /**
@@ -64,8 +75,9 @@ export class Model {
 }
 
 export function toNextNumbers(events: readonly Event[]): NextNumbers {
-  const puts = events.filter(({ kind }) => kind === "put");
-  return findHighest(puts.map(({ number }) => new Map([[SEQUENCE, number + 1n]])));
+  const list = (wanted: Event["kind"], key: string) =>
+    events.filter(({ kind }) => kind === wanted).map(({ number }) => new Map([[key, number + 1n]]));
+  return findHighest([...list("put", SEQUENCE), ...list("order", ORDERS)]);
 }
 
 /** Returns the events that produce the given tables. They must be a prefix of `events`. */
@@ -83,9 +95,10 @@ export function findIncluded(events: readonly Event[], readTable: ReadTable): re
   const puts = included.filter(({ kind }) => kind === "put");
   const lastMs = Math.max(...puts.map(({ fromMs }) => fromMs));
   const skipped = events.filter((each) => each.throughMs < lastMs && !included.includes(each));
-  // archive.md, "Limits": a restore stops before a migration, until the next base backup.
+  // archive.md, "Limits": a restore stops before a migration, until the next base backup. Only
+  // a base has orders, so the caller checks those.
   assert.deepEqual(
-    skipped.filter(({ kind }) => kind !== "migration"),
+    skipped.filter(({ kind }) => kind !== "migration" && kind !== "order"),
     [],
     "all machines stop at one point",
   );
@@ -98,7 +111,7 @@ export function toTables(events: readonly Event[]) {
   let rows = new Map<number, number>();
   let purged = rows;
   for (const { kind, id, number } of events) {
-    if (kind === "put" || kind === "migration") log.set(id, number);
+    if (kind === "put" || kind === "order" || kind === "migration") log.set(id, number);
     if (kind === "put") {
       rows.set(id % KEYS, id);
       rows.delete((id + 1) % KEYS);

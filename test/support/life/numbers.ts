@@ -9,6 +9,8 @@ export class Numbers {
   received: NextNumbers = new Map();
   /** The lowest numbers that a call which begins now may receive. */
   floor: NextNumbers = new Map();
+  /** Whether a margin or a drill has taken numbers, so that files can be ahead of `received`. */
+  hasUnrecorded = false;
   /** The numbers since the last loss. Concurrent calls have one floor, but must differ too. */
   readonly #issued = new Set<string>();
 

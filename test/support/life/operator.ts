@@ -5,7 +5,6 @@ import { assignArchive } from "../../../src/app/archive/writing/assign.ts";
 import { listIfExists } from "../../../src/lib/disk/disk.ts";
 import { oldPlace } from "../../../src/paxos/storage/offline/replaced-directory.ts";
 import { StateFileReader } from "../../../src/recovery/backup-file.ts";
-import type { GrantedSince } from "../../../src/recovery/plan.ts";
 import {
   type ApplicationBackup,
   restoreApplication,
@@ -15,45 +14,26 @@ import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { ARCHIVE } from "../disk/archives.ts";
 import { type Deployment, PODS } from "./deployment.ts";
 import type { NextNumbers } from "./numbers.ts";
+import { LIMITS, type Outcome, type Records, runWithRecords } from "./records.ts";
 
-/** What the operator knows about the issued numbers. Without records, nothing is skipped. */
-export type Records = "complete" | "short list" | "small margin" | "none";
-export const TOO_LOW: readonly Records[] = ["short list", "small margin", "none"];
-/** A short list lacks this many numbers of each sequence. */
-const UNLISTED = 2n;
-
-export function drawRecords(life: Deployment): Records {
-  return life.prng.chance(0.4) ? "complete" : life.pick(TOO_LOW);
-}
-
-/** Returns the operator's list, which is empty if there is only a margin. */
-export function listRecords(life: Deployment, records: Records): NextNumbers {
-  const { received } = life.model.numbers;
-  if (records === "complete") return received;
-  if (records !== "short list") return new Map();
-  return new Map([...received].map(([key, next]) => [key, next > UNLISTED ? next - UNLISTED : 1n]));
-}
-
-export function toGrantedSince(life: Deployment, records: Records): GrantedSince {
-  const limits = { leaseTtlCeiling: 1_000, windowAhead: 400 };
-  if (records === "none") return { ...limits, skip: 0 };
-  if (records === "small margin") return { ...limits, skip: 1 };
-  const sequences = [...listRecords(life, records)].map(([key, next], at) => ({
-    line: at + 1,
-    key,
-    next,
-  }));
-  return { ...limits, list: { name: "records", sequences } };
-}
-
-export async function createDataDisk(
+/** @param known the numbers that the sources of `restored` are certain to have */
+export function createDataDisk(
   life: Deployment,
   restored: ApplicationBackup,
   records: Records,
-  { drill = false } = {},
-) {
+  known: NextNumbers = new Map(),
+): Promise<Outcome<FaultyDisk>> {
   const disk = new FaultyDisk();
-  const since = { ...toGrantedSince(life, records), drill };
+  return runWithRecords(life, records, known, async (since) => {
+    assert.deepEqual(await listIfExists(disk, DIRECTORY), [], "a refusal has written nothing");
+    await restoreApplication(DIRECTORY, restored, since, { disk, nowMs: life.nowMs });
+    return disk;
+  });
+}
+
+export async function createDrillDisk(life: Deployment, restored: ApplicationBackup) {
+  const disk = new FaultyDisk();
+  const since = { ...LIMITS, skip: 0, drill: true };
   await restoreApplication(DIRECTORY, restored, since, { disk, nowMs: life.nowMs });
   return disk;
 }
@@ -66,11 +46,16 @@ export async function deleteOldFiles(disk: FaultyDisk): Promise<void> {
   }
 }
 
-export async function takeBackup(life: Deployment) {
-  const reader = new StateFileReader({ keepsMachines: true });
-  for await (const bytes of readBackup((await life.findLeader()).log)) reader.push(bytes);
-  const { tables, application = assert.fail("the backup has no machines") } = reader.finish();
-  return { tables, application };
+/** Takes a backup, and returns a function that reads the file. */
+export async function takeBackup(life: Deployment): Promise<() => ApplicationBackup> {
+  const file: Uint8Array[] = [];
+  for await (const bytes of readBackup((await life.findLeader()).log)) file.push(bytes);
+  return () => {
+    const reader = new StateFileReader({ keepsMachines: true });
+    for (const bytes of file) reader.push(bytes);
+    const { tables, application = assert.fail("the backup has no machines") } = reader.finish();
+    return { tables, application };
+  };
 }
 
 /** Starts all pods, makes each a voter, and removes the members whose disks are lost. */

@@ -1,10 +1,14 @@
 /** The application of the whole-life simulation, in each of its releases. */
 import { defineMachine, type Machine, type Transaction, table } from "../../../src/app/index.ts";
+import { HandWrittenLedger } from "../hand-written-ledger.ts";
 
-export const MACHINES = ["a", "b", "c"] as const;
+/** The hand-written machine, and the sequence that it uses. */
+export const LEDGER = "ledger";
+export const ORDERS = "orders";
+export const MACHINES = ["a", "b", "c", LEDGER] as const;
 /** The sequence of the command `put`. */
 export const SEQUENCE = "shared";
-/** The sequence of `getSeq`, whose numbers reach an archive only with a base backup. */
+/** The first sequence of `getSeq`, whose numbers are in no feed. */
 export const TICKETS = "tickets";
 /** The number of keys in the table `rows`, which commands overwrite and delete. */
 export const KEYS = 4;
@@ -29,6 +33,7 @@ export interface Release {
   readonly version: number;
   readonly hasC: boolean;
   readonly isBRetired: boolean;
+  readonly hasLedger: boolean;
 }
 
 /** The processor that all simulated nodes share. A deployment connects it to its virtual time. */
@@ -42,7 +47,7 @@ const state = {
 };
 
 /** Returns the options of a node that runs a release. */
-export function toOptions({ version, hasC, isBRetired }: Release) {
+export function toOptions({ version, hasC, isBRetired, hasLedger }: Release) {
   const machines: Record<string, Machine> = {
     a: defineVersion(version, { retentionBytes: 4_000 }),
     ...(!isBRetired && { b: defineVersion(1) }),
@@ -51,7 +56,10 @@ export function toOptions({ version, hasC, isBRetired }: Release) {
   const expose = Object.fromEntries(
     Object.keys(machines).map((name) => [name, ["put", "transfer", "work", "report"]]),
   );
-  return { machines, expose, retired: isBRetired ? ["b"] : [] };
+  // The type omits the ledger, because a node offers `consume` and `changes` only for the others.
+  const create = (): typeof machines =>
+    hasLedger ? Object({ ...machines, [LEDGER]: new HandWrittenLedger() }) : machines;
+  return { machines: create, expose, retired: isBRetired ? ["b"] : [] };
 }
 
 function defineVersion(version: number, feed?: { retentionBytes: number }): Machine {

@@ -6,6 +6,9 @@
  *
  * - A restore has every command that a node reported as archived before its point.
  * - No number is issued again that is in a source of the restore, or in a connected member's archive.
+ *   That includes numbers from `getSeq` and from a hand-written machine.
+ * - A list that the sources contradict is refused, and so is a restore without orders that they
+ *   report, until the operator accepts the loss. A restore that lacks nothing is not refused.
  * - A cluster whose operator made no mistake is never stopped.
  * - A stopped cluster answers reads, accepts members, and stays stopped until a restore or
  *   `archive assign`.
@@ -15,7 +18,6 @@
  * two histories.
  */
 import { createPrng } from "../../../src/lib/base/prng.ts";
-import { restore } from "../disk/archives.ts";
 import { replaceArchiveVolume } from "./bucket.ts";
 import { checkArchive, checkEnd, checkProduction, waitForArchives } from "./checks.ts";
 import { Deployment, PODS } from "./deployment.ts";
@@ -26,6 +28,15 @@ import * as incidents from "./incidents.ts";
 import * as load from "./load.ts";
 import * as mistakes from "./mistakes.ts";
 import { revertTransfers } from "./repairs.ts";
+import { restore } from "./restores.ts";
+import * as sources from "./sources.ts";
+
+/** A life with one of these actions has the hand-written machine. */
+const LEDGER_ACTIONS = {
+  "restore after a shutdown": sources.restoreAfterShutdown,
+  "restore after a crash": sources.restoreAfterCrash,
+  "restore a backup with archives": sources.restoreBackupWithArchives,
+};
 
 const ACTIONS = {
   kill: incidents.kill,
@@ -60,6 +71,7 @@ const ACTIONS = {
   "run a bulk job": load.runBulkJob,
   "query slowly": load.querySlowly,
   overload: load.overload,
+  ...LEDGER_ACTIONS,
 };
 
 export type Action = keyof typeof ACTIONS;
@@ -70,12 +82,27 @@ export function drawActions(seed: number): readonly Action[] {
   return Array.from({ length: 4 + prng.below(4) }, () => prng.pick(ACTION_NAMES));
 }
 
+/** Draws a life of restores, one from each kind of source. */
+export function drawRestores(seed: number): readonly Action[] {
+  const prng = createPrng(seed);
+  const remaining: Action[] = [
+    "restore after a shutdown",
+    "restore after a crash",
+    "restore a backup with archives",
+    "restore an old backup",
+  ];
+  return [...remaining].flatMap(() => remaining.splice(prng.below(remaining.length), 1));
+}
+
 /** @throws Error that names the seed and the action after which a check failed */
 export async function simulateLife(
   seed: number,
   actions = drawActions(seed),
-): Promise<Deployment["fired"]> {
-  const life = await Deployment.start(seed, { erases: actions.includes("erase a row") });
+): Promise<Pick<Deployment, "fired" | "reached">> {
+  const life = await Deployment.start(seed, {
+    erases: actions.includes("erase a row"),
+    hasLedger: actions.some((action) => action in LEDGER_ACTIONS),
+  });
   // Most actions affect one pod, so that their effects on its archive combine.
   const unlucky = life.pick(PODS);
   const begun: string[] = [];
@@ -88,14 +115,14 @@ export async function simulateLife(
       await ACTIONS[action](life, pod);
       await life.heal();
       await waitForArchives(life);
-      await life.takeTickets(1);
+      await life.takeNumbers(1);
       await checkArchive(life, pod);
     }
     await checkProduction(life);
     for (const volume of life.listVolumes()) {
-      checkEnd(life, await restore(volume.disk.powerCut()), [volume]);
+      checkEnd(life, await restore([volume.disk.powerCut()]), [volume]);
     }
-    return life.fired;
+    return { fired: life.fired, reached: life.reached };
   } catch (cause) {
     throw new Error(`seed ${seed}, after ${begun.join(", ")}: ${cause}`, { cause });
   } finally {

@@ -6,12 +6,14 @@ import assert from "node:assert/strict";
 import { assignArchive } from "../../../src/app/archive/writing/assign.ts";
 import { OracleError } from "../../../src/lib/base/errors.ts";
 import type { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
-import { ARCHIVE, restoreFreshest } from "../disk/archives.ts";
+import { ARCHIVE } from "../disk/archives.ts";
 import { allowRefusal, checkEnd, listLost, noteBases, readProduction } from "./checks.ts";
 import { type Deployment, PODS, type Volume } from "./deployment.ts";
 import { type Event, findIncluded, toNextNumbers } from "./model.ts";
-import { isAhead, type NextNumbers } from "./numbers.ts";
-import { assignArchives, createDataDisk, listRecords, type Records, regrow } from "./operator.ts";
+import { findHighest, isAhead, type NextNumbers } from "./numbers.ts";
+import { assignArchives, createDataDisk, regrow } from "./operator.ts";
+import type { Records } from "./records.ts";
+import { restore } from "./restores.ts";
 
 /**
  * The time in which the evidence of a running, connected member must reach the leader. Numbers may
@@ -34,6 +36,7 @@ export interface Successor {
   readonly snapshotMs?: number;
   /** Runs before the other pods join. */
   readonly whileAlone?: () => Promise<void>;
+  readonly onStop?: () => void;
 }
 
 /** Stops all pods, and empties their data volumes. Returns the old disk of each. */
@@ -51,10 +54,17 @@ export async function restoreEnd(
   given: readonly Volume[],
   records: Records,
 ): Promise<Successor> {
-  const restored = await restoreFreshest(given.map(({ disk }) => disk));
+  const restored = await restore(given.map(({ disk }) => disk));
   const kept = checkEnd(life, restored, given);
-  life.cluster.swapDisk(1, await createDataDisk(life, restored, records));
-  return { first: [1], startedMs: life.nowMs, kept, given, known: [listRecords(life, records)] };
+  if (restored.isLossAccepted) life.reached.add("lost orders are accepted");
+  const { result, stated } = await createDataDisk(life, restored, records, listKnown(kept, given));
+  life.cluster.swapDisk(1, result);
+  return { first: [1], startedMs: life.nowMs, kept, given, known: [stated] };
+}
+
+/** Returns the numbers that some events and archives are certain to have. */
+export function listKnown(kept: readonly Event[], given: readonly Volume[]): NextNumbers {
+  return findHighest([toNextNumbers(kept), ...given.map((each) => each.promisedNumbers)]);
 }
 
 /** Starts and grows the cluster, while impatient callers ask for numbers. */
@@ -63,18 +73,21 @@ export async function resume(life: Deployment, successor: Successor): Promise<vo
   const { first, startedMs, kept, given, known, snapshotMs } = successor;
   const former = model.events;
   const overlooked = PODS.filter((pod) => !given.includes(life.volumeOf(pod)));
-  const witnesses = overlooked.filter(
-    (pod) => listLost(life, kept, [life.volumeOf(pod)]).length > 0,
+  // application-recovery.md, "If the data is outdated": only their numbers make orders evidence.
+  const witnesses = overlooked.filter((pod) =>
+    listLost(life, kept, [life.volumeOf(pod)]).some(({ kind }) => kind !== "order"),
   );
   const archived = life.listVolumes().map(({ promisedNumbers }) => promisedNumbers);
 
   model.beginCluster(startedMs, kept);
-  model.numbers.keepOnly([
-    toNextNumbers(kept),
-    ...known,
-    ...given.map((each) => each.promisedNumbers),
-  ]);
-  const isMistake = overlooked.length > 0 && isAhead(model.numbers.received, model.numbers.floor);
+  model.numbers.keepOnly([listKnown(kept, given), ...known]);
+  const hasLoss = former.some((event) => !kept.includes(event));
+  const isMistake =
+    overlooked.length > 0 && (hasLoss || isAhead(model.numbers.received, model.numbers.floor));
+  const isInNoBase = (key: string) => given.every(({ backedUp }) => !backedUp.has(key));
+  if (given.some(({ granted }) => [...granted.keys()].some(isInNoBase))) {
+    life.reached.add("an archived key is newer than every base");
+  }
   const version = 1 + kept.filter(({ kind }) => kind === "migration").length;
   life.release = { ...life.release, version };
   life.reconnect();
@@ -84,6 +97,9 @@ export async function resume(life: Deployment, successor: Successor): Promise<vo
   if (prng.chance(0.6) && (await isRefusing(life))) {
     assert(isMistake, "a cluster whose operator made no mistake serves");
   }
+  // Once a cluster has run a command, a stop could no longer keep the histories together.
+  const isTooLate =
+    model.events.length > kept.length && !first.some((pod) => witnesses.includes(pod));
   await successor.whileAlone?.();
   await regrow(life);
   if (overlooked.length > 0) await cluster.pass(EVIDENCE_MS);
@@ -92,9 +108,11 @@ export async function resume(life: Deployment, successor: Successor): Promise<vo
   if (await isRefusing(life)) {
     assert(isMistake, "a cluster whose operator made no mistake is not stopped");
     await checkStopped(life);
+    successor.onStop?.();
     await (prng.chance(0.5) ? acceptLoss(life) : restoreAgain(life, former, witnesses));
     model.dispute(startedMs, life.nowMs);
   } else if (snapshotMs === undefined) {
+    assert(witnesses.length === 0 || isTooLate, "a cluster stops alongside commands that it lacks");
     for (const pod of witnesses) {
       const { problem } = cluster.node(pod).status().archive ?? {};
       assert(problem, `pod ${pod} refuses an archive that has commands which the cluster lacks`);
@@ -102,6 +120,8 @@ export async function resume(life: Deployment, successor: Successor): Promise<vo
   }
   if (snapshotMs !== undefined) model.dispute(snapshotMs, life.nowMs);
   await assignArchives(life, overlooked);
+  for (const key of life.ticketKeys) await life.takeTickets(1, key);
+  if (prng.chance(0.5)) await life.order();
 }
 
 /**
@@ -171,7 +191,7 @@ async function restoreAgain(
   await emptyDisks(life);
   const all = life.listVolumes();
   const isForked = witnesses.length < PODS.length;
-  const restoring = restoreFreshest(all.map(({ disk }) => disk));
+  const restoring = restore(all.map(({ disk }) => disk));
   const restored = await (isForked ? restoring.catch(allowRefusal) : restoring);
   const lost = former.filter((event) => !model.events.includes(event));
   const hasFormer = lost.some(({ machine, id }) => restored?.readTable(machine, "log").has(id));

@@ -70,8 +70,9 @@ const handWritten = [{ name: "vouchers", changedAt: 2, sinceMs: 1_500 }];
 const supplement = { entry: 3, handWritten, sequenceCount: 1 };
 const page = pageCodec.encode([{ key: "tickets", first: 0n, next: 5n }]);
 const rangeFile: number[] = [];
-for await (const chunk of encodeBase({ ...base, history, supplement }, [page]))
+for await (const chunk of encodeBase({ ...base, history, supplement }, [page])) {
   rangeFile.push(...chunk);
+}
 
 const nonce = Buffer.from("tsoracle-archive");
 const emptyRecord = encodeRecord({ seed, after, items: [] });

@@ -425,7 +425,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
       {
         file: "src/app/archive/reading/outdated.ts",
         find: "if (refused.length === 0) return",
-        replace: "if (acceptOutdated.length > 0) return",
+        replace: "if (refused.length === 0 || acceptOutdated.length > 0) return",
       },
     ],
     tests: supplement,

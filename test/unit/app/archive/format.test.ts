@@ -25,11 +25,8 @@ function readFixture(name: string): string {
 
 async function encode(base: Base, pages: readonly IssuedSequence[][] = []): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
-  for await (const chunk of encodeBase(
-    base,
-    pages.map((page) => pageCodec.encode(page)),
-  ))
-    chunks.push(chunk);
+  const encoded = pages.map((page) => pageCodec.encode(page));
+  for await (const chunk of encodeBase(base, encoded)) chunks.push(chunk);
   return Buffer.concat(chunks);
 }
 

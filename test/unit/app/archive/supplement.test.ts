@@ -18,7 +18,7 @@ import { property } from "../../../support/property.ts";
 
 type Run = Awaited<ReturnType<typeof start>>;
 
-const OUTDATED = /machine raw is hand-written.*--accept-outdated raw/;
+const OUTDATED = /machine raw is hand-written.*name raw in acceptOutdated/;
 const ALONE = { nodes: 1, archivers: [1] };
 
 async function restore(disks: readonly FaultyDisk[], options: RestoreChoices = {}) {

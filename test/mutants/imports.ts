@@ -144,6 +144,6 @@ export const IMPORT_MUTANTS: readonly Mutant[] = [
         replace: "false",
       },
     ],
-    tests: ["test/unit/cli/import-export.test.ts"],
+    tests: lists,
   },
 ];

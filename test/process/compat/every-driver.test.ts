@@ -130,6 +130,8 @@ for (const { name, deploy, tools } of DRIVERS) {
       const [restored] = oracle.clients;
       expect(await restored.getSeq("before", 1, { first: 1n })).toMatchObject({ start: 6n });
       expect(await restored.getSeq("after", 1, { first: 1n })).toMatchObject({ start: 8n });
+      // The restore holds exclusive leases back until the operator ends that wait.
+      await restored.releaseLease(1n);
       expect(await takeToken(restored, "worker")).toBeGreaterThan(token);
     });
   });

@@ -1,10 +1,13 @@
 /** The statements about lost values that a restore refuses, and the ordinary ones that resemble them. */
 import { expect, test } from "vitest";
 import { BATCH_KEYS, RUNS_KEY, SINGLE_KEYS } from "../../../src/cli/verify/rules/history.ts";
+import { exportBytes } from "../../../src/oracle/portable.ts";
 import { importChanges } from "../../../src/oracle/rules/import.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
+import { importState } from "../../../src/recovery/import.ts";
 import { planRestore } from "../../../src/recovery/plan.ts";
 import { raiseBackup } from "../../../src/recovery/raise-backup.ts";
+import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { grantedSince } from "../../support/granted-since.ts";
 
 const NOW_MS = Date.UTC(2026, 0, 1);
@@ -70,4 +73,17 @@ test("a sequence that only the application's entries have used needs a skip", ()
   const state = { tables, sequences, original: sequences, uncertain: new Set(["invoices"]) };
   expect(() => planRestore(state, grantedSince({ list: {} }), NOW_MS)).toThrow('"invoices"');
   expect(() => planRestore(state, grantedSince({ list: {}, skip: 5 }), NOW_MS)).not.toThrow();
+});
+
+test("an export is imported only with a statement about later grants", async () => {
+  const target = { directory: "/data", simulated: { disk: new FaultyDisk(), nowMs: NOW_MS } };
+  const bytes = Buffer.concat([...exportBytes(createTables(STORED), NOW_MS)]);
+  const run = (statement: Statement) =>
+    importState(
+      target,
+      { name: "export", path: undefined, read: async (onChunk) => onChunk(bytes) },
+      grantedSince(statement),
+    );
+  await expect(run({})).rejects.toThrow("--nothing-is-missing");
+  expect((await run({ nothingIsMissing: true })).changes).not.toEqual([]);
 });

@@ -3,10 +3,10 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { readFileDirectory } from "../../../src/oracle/drivers/file.ts";
-import { exportBytes } from "../../../src/oracle/portable.ts";
-import { OracleTables } from "../../../src/oracle/rules/state.ts";
-import { runInProcess } from "../../support/in-process.ts";
+import { readFileDirectory } from "../../src/oracle/drivers/file.ts";
+import { exportBytes } from "../../src/oracle/portable.ts";
+import { OracleTables } from "../../src/oracle/rules/state.ts";
+import { runInProcess } from "../support/in-process.ts";
 
 function createExport(): { readonly file: string; readonly directory: string } {
   const root = mkdtempSync(join(tmpdir(), "import-export-"));

@@ -37,6 +37,25 @@ export interface HistoryEnd {
   readonly feeds: readonly FeedPosition[];
 }
 
+/** The `archiveId` of an end that stands for a cluster's log. Its `progress` is an entry. */
+const LOG = "#log";
+
+/** Records the last entry that a restore has accounted for. No feed has hand-written commands. */
+export function createLogEnd(clusterId: string, entry: number): HistoryEnd {
+  return { clusterId, archiveId: LOG, progress: entry, feeds: [] };
+}
+
+/**
+ * Returns the last entry of a cluster that an origin accounts for, or `undefined` if it does not
+ * know that cluster. An acceptance, or an origin from 0.11.0, names no entry, and covers them all.
+ */
+export function findSeenEntry({ parentId, seen }: Origin, clusterId: string): number | undefined {
+  const ends = seen.filter((end) => end.clusterId === clusterId);
+  if (ends.length === 0 && parentId !== clusterId) return undefined;
+  const entries = ends.flatMap(({ archiveId, progress }) => (archiveId === LOG ? progress : []));
+  return entries.length === 0 ? Number.POSITIVE_INFINITY : Math.max(...entries);
+}
+
 /** The part of an origin that one machine stores, under the cluster's ID. */
 export interface OriginRow extends Omit<Origin, "from"> {
   readonly from: FeedPosition;

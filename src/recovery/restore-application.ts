@@ -3,7 +3,7 @@ import { isDrill } from "../lib/base/drills.ts";
 import type { ReplacingDisk } from "../lib/disk/disk.ts";
 import { nodeDisk } from "../lib/disk/node-disk.ts";
 import { guardStorage } from "../lib/disk/storage-error.ts";
-import { listOriginRows, type OriginRow } from "../machine/origins.ts";
+import { createLogEnd, listOriginRows, type OriginRow } from "../machine/origins.ts";
 import { OracleTables } from "../oracle/rules/state.ts";
 import { ALONE } from "../paxos/forming/member-list.ts";
 import { buildDirectory, completeDirectory } from "../paxos/storage/offline/new-directory.ts";
@@ -53,7 +53,7 @@ export async function restoreApplication(
   const origin = {
     clusterId: node.clusterId,
     parentId: application.clusterId,
-    seen: archived?.seen ?? [],
+    seen: archived?.seen ?? [createLogEnd(application.clusterId, application.entry)],
   };
   const feeds: OriginRow[] = [];
   const lastCommands: string[] = [];

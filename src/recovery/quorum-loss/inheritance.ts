@@ -2,6 +2,7 @@
 import { isDrill } from "../../lib/base/drills.ts";
 import {
   combineOrigins,
+  createLogEnd,
   createOriginRow,
   type HistoryEnd,
   listOriginRows,
@@ -60,11 +61,8 @@ export async function planSuccession(
     entry: through,
     earlier: combineOrigins([...states.values()].flatMap(listOriginRows)),
   });
-  const {
-    lines = fed.length > 0 ? [NOT_COMPARED] : [],
-    objections = [],
-    seen = [],
-  } = compared ?? {};
+  const { lines = fed.length > 0 ? [NOT_COMPARED] : [], objections = [] } = compared ?? {};
+  const seen = [...(compared?.seen ?? []), createLogEnd(parentId, through)];
   return {
     clusterId,
     objections,

@@ -73,9 +73,8 @@ export async function resume(life: Deployment, successor: Successor): Promise<vo
   const { first, startedMs, kept, given, known, snapshotMs } = successor;
   const former = model.events;
   const overlooked = PODS.filter((pod) => !given.includes(life.volumeOf(pod)));
-  // application-recovery.md, "If the data is outdated": only their numbers make orders evidence.
-  const witnesses = overlooked.filter((pod) =>
-    listLost(life, kept, [life.volumeOf(pod)]).some(({ kind }) => kind !== "order"),
+  const witnesses = overlooked.filter(
+    (pod) => listLost(life, kept, [life.volumeOf(pod)]).length > 0,
   );
   const archived = life.listVolumes().map(({ promisedNumbers }) => promisedNumbers);
 

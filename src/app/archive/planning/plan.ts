@@ -2,7 +2,7 @@
 
 import { invariant } from "../../../lib/base/invariant.ts";
 import { isoTime } from "../../../lib/platform/format.ts";
-import type { HistoryEnd } from "../../../machine/origins.ts";
+import { createLogEnd, type HistoryEnd } from "../../../machine/origins.ts";
 import { combineIssued, type Issued } from "../../../recovery/issued.ts";
 import type { Inheritance } from "../../../recovery/quorum-loss/inheritance.ts";
 import type { Archive, Base } from "../files/bases.ts";
@@ -246,7 +246,10 @@ function accept(facts: Facts, steps: readonly Step[], conflicts: Plan["conflicts
   const seen = facts.archives
     .flatMap(({ bases }) => [...new Map(bases.map((base) => [base.clusterId, base])).values()])
     .filter((base) => !facts.incomplete.has(base))
-    .map(toHistoryEnd);
+    .flatMap((base) => [
+      toHistoryEnd(base),
+      createLogEnd(base.clusterId, base.supplement?.entry ?? base.entry),
+    ]);
   return { status: "planned", steps, issued: combineIssued(facts.issued), seen, conflicts };
 }
 

@@ -22,7 +22,9 @@ export async function describeRefusal(archive: Archive, refusal: ArchiveRefusal)
     case "locked":
       return `ends with ${other}, and another process holds its lock`;
     case "lost-changes":
-      return `has ${await describeLost(archive, refusal.newest, refusal.known)}`;
+      return refusal.known.length > 0
+        ? `has ${await describeLost(archive, refusal.newest, refusal.known)}`
+        : `shows commands of machine ${refusal.handWritten.join(" and ")}, which ${other} ran and this data lacks`;
     default:
       return unreachable(refusal);
   }

@@ -8,7 +8,7 @@ import type { FeedPosition } from "../../../machine/origins.ts";
 import type { Archive, Base } from "../files/bases.ts";
 import { salvageRecords } from "../files/segments.ts";
 import type { DataFacts } from "../planning/evidence.ts";
-import { decideAccess } from "../planning/histories.ts";
+import { decideAccess, type Unseen } from "../planning/histories.ts";
 import { listOwnSegments } from "../reading/chain.ts";
 import { addTails, readOwnTails } from "../reading/tails.ts";
 
@@ -32,8 +32,9 @@ export class OverlookedCheck {
     return { ...listed, machines: this.#newest.base.machines };
   }
 
-  /** Whether the changes after `known` include a command. A migration alone loses nothing. */
-  async hasCommand(archive: Archive, end: Base, known: readonly FeedPosition[]): Promise<boolean> {
+  /** Whether the unread changes include a command. A migration alone loses nothing. */
+  async hasCommand(archive: Archive, end: Base, { known, handWritten }: Unseen): Promise<boolean> {
+    if (handWritten.length > 0) return true;
     const source = JSON.stringify([end.serial, end.machines, known]);
     if (this.#verdict?.source !== source) {
       let hasCommand = false;
@@ -44,15 +45,12 @@ export class OverlookedCheck {
   }
 }
 
-/**
- * Returns the position of each feed after which `end` has unread changes. The result is empty if
- * the cluster has run a command.
- */
-export function listUnread(archive: Archive, end: Base, data: DataFacts): readonly FeedPosition[] {
+/** Returns what `end` has that the restore has not read, unless the cluster has run a command. */
+export function findUnread(archive: Archive, end: Base, data: DataFacts): Unseen | undefined {
   const identity = { ...data, seeds: data.feeds.map(({ seed }) => seed) };
   const access = decideAccess(identity, { bases: [...archive.bases.slice(0, -1), end] });
-  if (access.type !== "refuse" || access.reason !== "lost-changes") return [];
-  return isUnused(data) ? access.known : [];
+  if (access.type !== "refuse" || access.reason !== "lost-changes") return undefined;
+  return isUnused(data) ? access : undefined;
 }
 
 /** Whether the feeds prove that a cluster has run no command since its origin. */

@@ -10,7 +10,12 @@ import {
 } from "../../../../src/app/archive/reading/freshest.ts";
 import { readGrants } from "../../../../src/app/archive/reading/numbers.ts";
 import { formatCursor } from "../../../../src/machine/feed.ts";
-import type { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
+import {
+  type ApplicationBackup,
+  restoreApplication,
+} from "../../../../src/recovery/restore-application.ts";
+import { DIRECTORY } from "../../../../src/testing/failover/node.ts";
+import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
 import { ARCHIVE, copyArchive, listChanges } from "../../../support/disk/archives.ts";
 import { stall } from "../../../support/disk/archiving-cluster.ts";
 import { STOPPED, start } from "../../../support/disk/rollbacks.ts";
@@ -41,6 +46,15 @@ async function propose({ cluster }: Run): Promise<number> {
 
 async function reboot(run: Run): Promise<void> {
   run.cluster.kill(1);
+  await run.boot();
+}
+
+async function startRestored(run: Run, source: ApplicationBackup): Promise<void> {
+  const world = { disk: new FaultyDisk(), nowMs: run.cluster.date.getTime() };
+  const since = { skip: 100, leaseTtlCeiling: 1_000, windowAhead: 400 };
+  run.cluster.kill(1);
+  await restoreApplication(DIRECTORY, source, since, world);
+  run.cluster.replaceDisks(world.disk);
   await run.boot();
 }
 
@@ -239,6 +253,51 @@ describe("a hand-written machine", () => {
     expect((await compare(entry)).objections).toEqual([]);
     await expect(compare(entry - 1)).rejects.toThrow(OUTDATED);
     expect((await compare(entry - 1, ["raw"])).objections).toEqual([]);
+  });
+
+  test.each([
+    ["file", 0, "serves"],
+    ["file", 1, "stops"],
+    ["older archive", 0, "serves"],
+    ["older archive", 1, "stops"],
+    ["archive", 1, "serves"],
+  ] as const)(
+    "after a restore of the %s, with %i later commands, %s",
+    async (source, later, end) => {
+      await using run = await start(ALONE);
+      await propose(run);
+      await run.cluster.node(1).close();
+      const older = await copyArchive(run.volumeOf(1));
+      await reboot(run);
+      if (later > 0) await propose(run);
+      await run.cluster.pass(3_000);
+      const disk = source === "archive" ? run.volumeOf(1) : older;
+      const read = await restore([disk], { acceptOutdated: ["raw"] });
+      await startRestored(run, source === "file" ? { ...read, archived: undefined } : read);
+      if (end === "stops") {
+        await expect(run.issue()).rejects.toThrow(STOPPED);
+        await reboot(run);
+        await expect(run.issue()).rejects.toThrow(STOPPED);
+        await run.assign(1);
+      }
+      expect(await run.issue()).toBeGreaterThan(1n);
+      await reboot(run);
+      await run.issue();
+      await run.cluster.pass(3_000);
+      expect(run.cluster.node(1).status().problems).toEqual([]);
+    },
+  );
+
+  test("stops a second restore of a file alongside the commands of the first one", async () => {
+    await using run = await start(ALONE);
+    const older = await copyArchive(run.volumeOf(1));
+    const readFile = async () => ({ ...(await restore([older])), archived: undefined });
+    await startRestored(run, await readFile());
+    await run.cluster.pass(3_000);
+    await propose(run);
+    await run.cluster.pass(3_000);
+    await startRestored(run, await readFile());
+    await expect(run.issue()).rejects.toThrow(STOPPED);
   });
 
   test("stops a cluster on data from before its commands", async () => {

@@ -177,7 +177,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/app/archive/planning/histories.ts",
-        find: "hasOrigin && known.length > 0",
+        find: "hasOrigin && known.length + handWritten.length > 0",
         replace: "false",
       },
     ],

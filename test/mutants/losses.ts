@@ -79,11 +79,23 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/app/archive/writing/overlooked.ts",
-        find: "isUnused(data) ? access.known : []",
-        replace: "access.known",
+        find: "isUnused(data) ? access : undefined",
+        replace: "access",
       },
     ],
     tests: overlookedTests,
+  },
+  {
+    name: "overlooked commands of a hand-written machine stop nothing",
+    breaks: ["outdated"],
+    edits: [
+      {
+        file: "src/app/archive/writing/overlooked.ts",
+        find: "if (handWritten.length > 0) return true;",
+        replace: "",
+      },
+    ],
+    tests: ["test/unit/app/archive/supplement.test.ts"],
   },
   {
     name: "overlooked commands do not count in a tail",

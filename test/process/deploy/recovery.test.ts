@@ -84,8 +84,8 @@ async function runKubectl(command: string) {
   }
   if (outer.endsWith("exec tsoracle-0")) return pods.exec(3, ...args);
   // The operator's records lack the invoices, so only the archives can prevent a repeated number.
-  const wrapper = ["sh", "-c", 'echo other,1 | "$0" "$@"'];
-  if (program === "tsoracle") return processes.run(args, { wrapper });
+  const wrapper = ["sh", "-c", 'printf "key,next\\nother,1\\n" | "$0" "$@"'];
+  if (program === "tsoracle") return processes.run([...args, "--allow-unlisted-keys"], { wrapper });
   if (program !== "") execFileSync(program, args);
   return undefined;
 }

@@ -187,6 +187,7 @@ async function restoreAgain(
   witnesses: readonly number[],
 ): Promise<void> {
   const { model } = life;
+  const { clusterId: outdatedId } = (await life.findLeader()).status();
   await emptyDisks(life);
   const all = life.listVolumes();
   const isForked = witnesses.length < PODS.length;
@@ -194,7 +195,9 @@ async function restoreAgain(
   const restored = await (isForked ? restoring.catch(allowRefusal) : restoring);
   const lost = former.filter((event) => !model.events.includes(event));
   const hasFormer = lost.some(({ machine, id }) => restored?.readTable(machine, "log").has(id));
-  if (!isForked || restored === undefined || hasFormer) model.beginCluster(life.nowMs, former);
+  // The operator may have given up every lost event, so the rows do not always show the choice.
+  const isOutdated = restored?.application.clusterId === outdatedId && !hasFormer;
+  if (!isForked || !isOutdated) model.beginCluster(life.nowMs, former);
   const successor = await (restored === undefined
     ? restoreEnd(life, life.listVolumes(witnesses), "complete")
     : restoreEnd(life, all, "none"));

@@ -115,7 +115,7 @@ export function planSources(facts: Facts, goal: Goal): Plan | Refused {
   if (conflicts.length > 0 && isFollowed && ranked.every(({ newest }) => endsAtOrigin(newest))) {
     const roots = conflicts.map(({ archive }) => archive.root).join(" and ");
     return createRefusal(
-      `the archive ${freshest.root} ends with cluster ${clusterId}, which was restored without the later commands in ${roots}, and has archived none since. To keep those commands, specify only ${roots}. Nothing was changed`,
+      `the archive ${freshest.root} ends with cluster ${clusterId}, which was restored without the later commands in ${roots}, and has archived none since. To keep those commands, specify only ${roots}, and list any numbers that callers have received from cluster ${clusterId}. Nothing was changed`,
     );
   }
   return accept(facts, steps, conflicts);

@@ -73,7 +73,7 @@ export async function recoverFrom(
   const lost = omitAccepted({ isLossAccepted }, listLost(life, kept, given));
   assert.deepEqual(lost, [], "a recovery has every archived command");
   checkRefusal({ isLossAccepted }, life.model.events, kept);
-  await resume(life, { first: [pod], startedMs, kept, given, known: [stated] });
+  await resume(life, { first: [pod], startedMs, kept, given, known: [stated], isLossAccepted });
 }
 
 function runRecover(

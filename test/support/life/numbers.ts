@@ -49,6 +49,16 @@ export function findHighest(sources: readonly NextNumbers[]): NextNumbers {
   return highest;
 }
 
+/** Returns the numbers that both have. */
+export function limitTo(source: NextNumbers, limits: NextNumbers): NextNumbers {
+  return new Map(
+    Array.from(source, ([key, next]) => {
+      const limit = limits.get(key) ?? 0n;
+      return [key, next < limit ? next : limit];
+    }),
+  );
+}
+
 /** Whether `source` has a number that `other` lacks. */
 export function isAhead(source: NextNumbers, other: NextNumbers): boolean {
   return [...source].some(([key, next]) => next > (other.get(key) ?? 0n));

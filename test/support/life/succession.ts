@@ -7,10 +7,17 @@ import { assignArchive } from "../../../src/app/archive/writing/assign.ts";
 import { OracleError } from "../../../src/lib/base/errors.ts";
 import type { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { ARCHIVE } from "../disk/archives.ts";
-import { allowRefusal, checkEnd, listLost, noteBases, readProduction } from "./checks.ts";
+import {
+  allowRefusal,
+  checkEnd,
+  listLost,
+  noteBases,
+  omitAccepted,
+  readProduction,
+} from "./checks.ts";
 import { type Deployment, PODS, type Volume } from "./deployment.ts";
 import { type Event, findIncluded, toNextNumbers } from "./model.ts";
-import { findHighest, isAhead, type NextNumbers } from "./numbers.ts";
+import { findHighest, isAhead, limitTo, type NextNumbers } from "./numbers.ts";
 import { assignArchives, createDataDisk, regrow } from "./operator.ts";
 import type { Records } from "./records.ts";
 import { restore } from "./restores.ts";
@@ -32,6 +39,8 @@ export interface Successor {
   readonly given: readonly Volume[];
   /** The numbers in the other sources: a list, a backup file or a disk. */
   readonly known: readonly NextNumbers[];
+  /** Whether the operator has explicitly given up the ledger's later orders. */
+  readonly isLossAccepted?: boolean;
   /** The time of the volume snapshots, if the data was rolled back to them. */
   readonly snapshotMs?: number;
   /** Runs before the other pods join. */
@@ -56,10 +65,11 @@ export async function restoreEnd(
 ): Promise<Successor> {
   const restored = await restore(given.map(({ disk }) => disk));
   const kept = checkEnd(life, restored, given);
-  if (restored.isLossAccepted) life.reached.add("lost orders are accepted");
+  const { isLossAccepted } = restored;
+  if (isLossAccepted) life.reached.add("lost orders are accepted");
   const { result, stated } = await createDataDisk(life, restored, records, listKnown(kept, given));
   life.cluster.swapDisk(1, result);
-  return { first: [1], startedMs: life.nowMs, kept, given, known: [stated] };
+  return { first: [1], startedMs: life.nowMs, kept, given, known: [stated], isLossAccepted };
 }
 
 /** Returns the numbers that some events and archives are certain to have. */
@@ -70,11 +80,12 @@ export function listKnown(kept: readonly Event[], given: readonly Volume[]): Nex
 /** Starts and grows the cluster, while impatient callers ask for numbers. */
 export async function resume(life: Deployment, successor: Successor): Promise<void> {
   const { cluster, model, prng } = life;
-  const { first, startedMs, kept, given, known, snapshotMs } = successor;
+  const { first, startedMs, kept, given, known, snapshotMs, isLossAccepted = false } = successor;
   const former = model.events;
   const overlooked = PODS.filter((pod) => !given.includes(life.volumeOf(pod)));
   const witnesses = overlooked.filter(
-    (pod) => listLost(life, kept, [life.volumeOf(pod)]).length > 0,
+    (pod) =>
+      omitAccepted({ isLossAccepted }, listLost(life, kept, [life.volumeOf(pod)])).length > 0,
   );
   const archived = life.listVolumes().map(({ promisedNumbers }) => promisedNumbers);
 
@@ -198,6 +209,12 @@ async function restoreAgain(
   // The operator may have given up every lost event, so the rows do not always show the choice.
   const isOutdated = restored?.application.clusterId === outdatedId && !hasFormer;
   if (!isForked || !isOutdated) model.beginCluster(life.nowMs, former);
+  if (restored === undefined) {
+    // The abandoned cluster's bases include its margin, of which no caller has received a number.
+    for (const volume of life.listVolumes(PODS.filter((pod) => !witnesses.includes(pod)))) {
+      volume.backedUp = limitTo(volume.backedUp, model.numbers.received);
+    }
+  }
   const successor = await (restored === undefined
     ? restoreEnd(life, life.listVolumes(witnesses), "complete")
     : restoreEnd(life, all, "none"));

@@ -37,7 +37,7 @@ test("the invoices stay dense through a restore and a recovery from quorum loss"
   await cluster.expectInvoices([4]); // The backup lacks this invoice, so only the list covers it.
 
   await cluster.loseDisks([1, 2, 3], 5);
-  expect(await cluster.command(findCommand("tsoracle import"))).toContain("invoices\t0\t5");
+  expect(await cluster.command(findCommand("tsoracle import"))).toContain('"invoices" from 4 to 5');
   await cluster.start(SERVICE);
   await cluster.promote([2, 3]);
   expect(cluster.nodes[0]?.stderr).not.toContain("peers-ignored");

@@ -216,7 +216,9 @@ test("a cluster survives the loss of its majority", async () => {
   await survivor.close();
 
   // A repeated run counts from the values before the first, and includes what was issued since.
-  expect((await recover("--skip", "10")).code).toBe(0);
+  // The margin cannot cover a sequence that had no value then.
+  expect((await recover("--skip", "10")).stderr).toMatch(/would not be raised.*"notes"/);
+  expect((await recover("--skip", "10", "--allow-unlisted-keys")).code).toBe(0);
   // This start has no time of reuse, and finds the one that the recoveries have kept.
   const raised = await start(1, 0);
   expect(await raised.machines.ledger.issue({ order: "d" })).toBe(4n);

@@ -303,6 +303,8 @@ export class Deployment {
       await importState(
         { directory, simulated: { disk: machines.diskOf(1), nowMs: machines.date.getTime() } },
         { name: "the export", path: undefined, read: async (onChunk) => onChunk(bytes) },
+        // Every node stopped before the export.
+        { nothingIsMissing: true },
       );
     };
     const start = (): Promise<boolean> => {

@@ -419,13 +419,37 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     tests: supplement,
   },
   {
+    name: "supplement: a file's hand-written machine is merged into a restored cluster",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/reading/outdated.ts",
+        find: "clusterId === base.clusterId && hasAcceptances(origins, base)",
+        replace: "hasAcceptances(origins, base)",
+      },
+    ],
+    tests: supplement,
+  },
+  {
+    name: "supplement: a file's hand-written machine is merged across an acceptance",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/reading/outdated.ts",
+        find: "clusterId === base.clusterId && hasAcceptances(origins, base)",
+        replace: "clusterId === base.clusterId",
+      },
+    ],
+    tests: supplement,
+  },
+  {
     name: "supplement: one accepted machine excuses all",
     breaks: ["archive"],
     edits: [
       {
         file: "src/app/archive/reading/outdated.ts",
-        find: "if (refused.length === 0) return",
-        replace: "if (refused.length === 0 || acceptOutdated.length > 0) return",
+        find: "if (refused.length === 0) return outdated",
+        replace: "if (refused.length === 0 || acceptOutdated.length > 0) return outdated",
       },
     ],
     tests: supplement,

@@ -132,7 +132,7 @@ test("an overlooked command counts in the tail, and after a migration of the res
   await expect(run.put("a", 3)).rejects.toThrow(STOPPED);
 });
 
-test("a backup that is restored again stops beside the commands of its first successor", async () => {
+test("a backup that is restored again stops alongside the commands of its first successor", async () => {
   await using run = await start();
   await run.put("a", 1);
   const backup = await run.backUp();

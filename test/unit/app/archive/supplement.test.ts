@@ -236,6 +236,74 @@ describe("a hand-written machine", () => {
     await expect(restore([run.volumeOf(1)], { backup })).rejects.toThrow(OUTDATED);
   });
 
+  describe("in a backup file of another history", () => {
+    const FOREIGN = /machine raw is hand-written.*Omit the file.*name raw in acceptOutdated/;
+
+    /** Returns a function that continues a backup file of this moment with the later archive. */
+    async function takeFile(run: Run) {
+      await run.cluster.node(1).close();
+      const copy = await copyArchive(run.volumeOf(1));
+      await reboot(run);
+      return {
+        read: () => restore([copy]),
+        async continue(acceptOutdated?: string[]) {
+          const { tables, application } = await restore([copy]);
+          return restore([run.volumeOf(1)], { backup: { tables, application }, acceptOutdated });
+        },
+      };
+    }
+
+    async function issueAndArchive(run: Run): Promise<void> {
+      await run.issue();
+      await run.cluster.pass(3_000);
+    }
+
+    test.each(["lacks a command that the restore kept", "has a command that the restore gave up"])(
+      "is refused if it %s",
+      async (name) => {
+        await using run = await start(ALONE);
+        const before = await takeFile(run);
+        await propose(run);
+        const after = await takeFile(run);
+        const [file, source] = name.startsWith("lacks") ? [before, after] : [after, before];
+        const { archived } = await after.read();
+        await startRestored(run, { ...(await source.read()), archived });
+        await issueAndArchive(run);
+        await expect(file.continue()).rejects.toThrow(FOREIGN);
+        const { warnings } = (await file.continue(["raw"])).archived;
+        expect(warnings).toContainEqual(expect.stringMatching(/machine raw .* as of the backup/));
+      },
+    );
+
+    test("is refused if it has a command whose loss was accepted", async () => {
+      await using run = await start(ALONE);
+      const rollBack = await run.copyData();
+      await propose(run);
+      const file = await takeFile(run);
+      await rollBack();
+      await run.boot();
+      await expect(run.issue()).rejects.toThrow(STOPPED);
+      await run.assign(1);
+      await issueAndArchive(run);
+      await expect(file.continue()).rejects.toThrow(FOREIGN);
+
+      await propose(run);
+      const later = await takeFile(run);
+      await issueAndArchive(run);
+      await later.continue();
+    });
+
+    test("is continued if the machine has had no command", async () => {
+      await using run = await start(ALONE);
+      const file = await takeFile(run);
+      await startRestored(run, await file.read());
+      await issueAndArchive(run);
+      expect((await file.continue()).application.clusterId).toBe(
+        run.cluster.node(1).status().clusterId,
+      );
+    });
+  });
+
   test("refuses a recovery from a disk that lacks its command", async () => {
     await using run = await start(ALONE);
     const entry = await propose(run);

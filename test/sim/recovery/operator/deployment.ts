@@ -6,6 +6,7 @@
  * - An oracle's numbers only rise, also across an import.
  * - A location from which numbers were granted refuses both the command and the option.
  */
+
 import assert from "node:assert/strict";
 import { initCluster } from "../../../../src/assembly/init-cluster.ts";
 import { unreachable } from "../../../../src/lib/base/invariant.ts";
@@ -19,6 +20,7 @@ import { readStoppedState } from "../../../../src/recovery/state/stopped-node.ts
 import { endpointOf, peerAddress } from "../../../../src/testing/failover/node.ts";
 import { isCrash } from "../../../support/disk/crashes.ts";
 import { type ProcessFaults, runProcess } from "../../../support/disk/process-faults.ts";
+import { grantedSince } from "../../../support/granted-since.ts";
 import type { Reached } from "../../../support/reached.ts";
 import { isRefusal, Machines } from "./machines.ts";
 
@@ -304,7 +306,7 @@ export class Deployment {
         { directory, simulated: { disk: machines.diskOf(1), nowMs: machines.date.getTime() } },
         { name: "the export", path: undefined, read: async (onChunk) => onChunk(bytes) },
         // Every node stopped before the export.
-        { nothingIsMissing: true },
+        grantedSince({ nothingIsMissing: true }),
       );
     };
     const start = (): Promise<boolean> => {

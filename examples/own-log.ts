@@ -11,7 +11,7 @@ import { createMemoryLog } from "./bring-your-own-log/memory-log.ts";
 
 const ledger = defineMachine({
   state: { invoices: table<string, bigint>() },
-  feed: { retentionBytes: 64_000_000 },
+  feed: {},
   commands: {
     issue({ invoices }, order: string, tx) {
       if (!invoices.has(order)) invoices.set(order, tx.nextNumber("invoices", { first: 1n }));

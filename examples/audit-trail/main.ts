@@ -11,7 +11,7 @@ import { appendToTrail } from "./trail.ts";
 
 const crm = defineMachine({
   state: { addresses: table<string, string>() },
-  feed: { retentionBytes: 16_000_000 },
+  feed: {},
   commands: {},
 });
 

@@ -69,11 +69,27 @@ export const APP_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/machine/transaction.ts",
-        find: "`, isReplay: indexes === undefined",
-        replace: "`, isReplay: false",
+        find: "{ isReplay: indexes === undefined };\n  const numbers",
+        replace: "{ isReplay: false };\n  const numbers",
       },
     ],
     tests: MISTAKES,
+  },
+  {
+    name: "app: values: an undefined prefix selects every row",
+    edits: [{ file: "src/machine/tables/ranges.ts", find: '"prefix" in range', replace: "false" }],
+    tests: QUERIES,
+  },
+  {
+    name: "app: values: a prefix of the wrong type selects no row",
+    edits: [
+      {
+        file: "src/machine/tables/ranges.ts",
+        find: "checkPrefixType(subject, rows, bounds.prefix);",
+        replace: ";",
+      },
+    ],
+    tests: QUERIES,
   },
   {
     name: "app: inputs: a snapshot makes a differing replay permanent",

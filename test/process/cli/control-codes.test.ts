@@ -189,6 +189,6 @@ test.each([
 
 test("a process warning is escaped", async () => {
   const warned = once(process, "warning");
-  warnOnce("TSO_STRING_PREFIX", TEXT);
+  warnOnce("TSO_DATE_SUBCLASS", TEXT);
   expectEscaped((await warned)[0].message);
 });

@@ -65,6 +65,31 @@ test("a table refuses the text of its keys and of their elements, and the revers
   expect(() => unmixed.keys(null as never)).toThrow("a range of table t is null");
 });
 
+test("an undefined prefix is refused by tables, indexes and pages, even without rows", () => {
+  const range = { prefix: undefined as never };
+  for (const table of [fill([]), fill(ROWS)]) {
+    for (const source of [table, table.index("by")]) {
+      for (const method of ["keys", "values", "entries", "page"] as const) {
+        expect(() => source[method](range)).toThrow(
+          /TSO_INVALID_ARGUMENT: the prefix .* undefined/,
+        );
+      }
+      expect(() => source.page({ ...range, token: null })).toThrow("is undefined");
+      expect(source.keys({ after: undefined, limit: undefined })).toEqual(source.keys());
+    }
+  }
+});
+
+test("a prefix that no key's type can match is refused", () => {
+  expect(() => withKeys(["a", 1]).keys({ prefix: "a" })).toThrow("Pass prefix: [value]");
+  expect(() => withKeys([7, 1]).page({ prefix: "7" })).toThrow("Pass prefix: [value]");
+  expect(() => withKeys("a/1").keys({ prefix: ["a"] })).toThrow("Pass a string");
+  expect(() => withKeys("a/1").keys({ prefix: [] })).toThrow("Pass a string");
+  expect(withKeys().keys({ prefix: "a" })).toEqual([]);
+  expect(withKeys("a/1", ["a", 1]).keys({ prefix: "a" })).toEqual(["a/1"]);
+  expect(withKeys("settings").keys({ prefix: ["order"] })).toEqual([]);
+});
+
 test("sentinels and tables that mix types are accepted", () => {
   expect(withKeys(1, 2).keys({ before: "\uffff" })).toEqual([1, 2]);
   expect(withKeys("a").keys({ from: 0 })).toEqual(["a"]);
@@ -139,7 +164,7 @@ property(
     const index = table.index("by");
     const indexed = table.entries().filter(([, row]) => isIndexed(row));
     expect(index.entries().toSorted(([a], [b]) => compareKeys(a, b))).toEqual(indexed);
-    const range = { ...indexRange, prefix };
+    const range = { ...indexRange, ...(prefix && { prefix }) };
     expect(readAll((token) => index.page({ ...range, limit, token }))).toEqual(
       index.entries(range),
     );

@@ -9,7 +9,6 @@ import { Scope } from "../../../src/machine/tables/scope.ts";
 import { TableView } from "../../../src/machine/tables/table.ts";
 import { decodeWrites, WriteSet } from "../../../src/machine/tables/writes.ts";
 import { property } from "../../support/property.ts";
-import { captureWarnings } from "../../support/warnings.ts";
 
 /** Leaves out only what app.md, "Values", rejects or changes. */
 const { value } = fc.letrec((tie) => ({
@@ -89,11 +88,18 @@ function hasPrefix(each: Key, prefix: string | readonly unknown[]): boolean {
   return Array.isArray(each) && compareKeys(each.slice(0, prefix.length), prefix as Key) === 0;
 }
 
+/** Whether a prefix cannot match because of its type, in a table where the other type could. */
+function isMistyped(prefix: string | readonly unknown[], keys: readonly Key[]): boolean {
+  const strings = keys.filter((each) => typeof each === "string");
+  const hasTuples = keys.some((each) => Array.isArray(each) && each.length > 0);
+  if (typeof prefix === "string") return hasTuples && strings.length === 0;
+  const [start = ""] = prefix;
+  return !hasTuples && typeof start === "string" && strings.some((each) => each.startsWith(start));
+}
+
 property(
   "a scan returns what a sorted list does, also after a rollback and from the logged writes",
   fc.property(writes, writes, fc.array(range), (kept, undone, ranges) => {
-    // Some cases scan a table of tuples by a string prefix, which causes a warning.
-    captureWarnings();
     const write = (base: RowsByTable, list: typeof kept) => {
       const recorder = new WriteSet(() => 0);
       const writing = new Scope(base, recorder);
@@ -128,7 +134,10 @@ property(
           (prefix === undefined || hasPrefix(at, prefix)),
       );
       const expected = (reverse ? matching.toReversed() : matching).slice(0, limit);
-      expect(new TableView("t", new Scope(tables)).entries(each)).toEqual(expected);
+      const scan = () => new TableView("t", new Scope(tables)).entries(each);
+      const keys = model.map(([at]) => at);
+      if (prefix !== undefined && isMistyped(prefix, keys)) expect(scan).toThrow("matches none");
+      else expect(scan()).toEqual(expected);
     }
   }),
   { runs: 300 },

@@ -33,20 +33,19 @@ const state = { years: table<number, boolean>(), pairs: table<[string, number], 
 const m = defineMachine({
   state,
   commands: {
-    blunder({ years }, _: undefined, tx) {
+    blunder({ years, pairs }, _: undefined, tx) {
       years.set(2026, true);
+      pairs.set(["acme", 1], true);
       const before = tx.now.getTime();
       tx.now.setTime(before + 1);
       return {
         moved: tx.now.getTime() - before,
         text: attempt(() => years.keys({ before: "2025" as never })),
         missing: attempt(() => years.keys(null as never)),
+        noPrefix: attempt(() => pairs.keys({ prefix: undefined as never })),
+        textPrefix: attempt(() => pairs.keys({ prefix: "acme" as never })),
         count: attempt(() => tx.nextNumber("n", { count: 65_537 })),
       };
-    },
-    list({ pairs }, prefix: [string] | undefined) {
-      pairs.set(["acme", 1], true);
-      return pairs.keys({ prefix });
     },
     echo: (_, dates: Date[]) => dates,
     zod: command(
@@ -68,12 +67,18 @@ test("a command cannot change tx.now, and its wrong arguments are explained", as
     moved: 0,
     text: expect.stringContaining("TSO_INVALID_ARGUMENT: a bound of table years"),
     missing: expect.stringContaining("TSO_INVALID_ARGUMENT: a range of table years is null"),
+    noPrefix: expect.stringContaining("TSO_INVALID_ARGUMENT: the prefix of a range of table pairs"),
+    textPrefix: expect.stringContaining("TSO_INVALID_ARGUMENT: a bound of table pairs is a string"),
     count: expect.stringContaining("count is 65537, but must be a whole number from 1 to 65536"),
   });
   const range = { before: "2025" as never };
   await expect(node.read(({ m }) => m.years.keys(range))).rejects.toThrow("a bound of table years");
   const rows = (await node.scan("m")).entries("years", range);
   await expect(rows[Symbol.asyncIterator]().next()).rejects.toThrow("a bound of table years");
+  const noPrefix = { prefix: undefined as never };
+  await expect(node.read(({ m }) => m.pairs.keys(noPrefix))).rejects.toThrow("is undefined");
+  const all = (await node.scan("m")).entries("pairs", noPrefix);
+  await expect(all[Symbol.asyncIterator]().next()).rejects.toThrow("is undefined");
 });
 
 test("a stored log of inputs keeps the results of those mistakes, also in a migration", () => {
@@ -113,29 +118,11 @@ test("a stored log of inputs keeps the results of those mistakes, also in a migr
     moved: 1,
     text: [2026],
     missing: "TypeError: Cannot convert undefined or null to object",
+    noPrefix: [["acme", 1]],
+    textPrefix: [],
     count: expect.stringContaining("invalid-count (count 65537, max 65536)"),
   });
   expect([...readTable("m", "years").keys()]).toEqual([2026, 2027]);
-});
-
-test("a prefix that selects everything or nothing is warned about once", async () => {
-  const warnings = captureWarnings();
-  await using cluster = await TestCluster.start({ machines: { m } });
-  const node = cluster.node(1);
-  await node.machines.m.list(["acme"]);
-  await node.read(({ m }) => m.pairs.keys({ prefix: undefined }));
-  expect(warnings()).toEqual([]);
-  for (const _ of [1, 2]) {
-    expect(await node.machines.m.list(undefined)).toEqual([["acme", 1]]);
-    expect(await node.machines.m.list("acme" as never)).toEqual([]);
-  }
-  expect(warnings()).toEqual([
-    [
-      "TSO_UNDEFINED_PREFIX",
-      expect.stringContaining("command list passed prefix: undefined to table pairs"),
-    ],
-    ["TSO_STRING_PREFIX", expect.stringContaining("table pairs has tuple keys")],
-  ]);
 });
 
 test("a subclass of Date keeps its instant, and is warned about once", async () => {

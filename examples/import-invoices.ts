@@ -21,7 +21,7 @@ const ledger = defineMachine({
       for (const invoice of batch) {
         const { id, number } = invoice;
         const known = invoices.get(id);
-        if (known?.number === number) continue; // This is a retry.
+        if (known?.number === number) continue; // The batches of two runs can overlap.
         if (known !== undefined) throw tx.refuse(`${id} already has another invoice`);
         const next = tx.nextNumber("invoices", { first: number });
         if (next !== number) throw tx.refuse(`${id} has number ${number}, but ${next} is next`);
@@ -29,6 +29,7 @@ const ledger = defineMachine({
       }
     },
     issue({ invoices }, id: string, tx) {
+      // An imported order has no claim, so only its row prevents a second invoice.
       if (!invoices.has(id)) {
         invoices.set(id, { id, number: tx.nextNumber("invoices", { first: 1n }) });
       }

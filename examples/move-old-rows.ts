@@ -1,7 +1,6 @@
 /**
  * Frees memory by copying a year's invoices to other storage, and deleting those that have not
- * changed since. A deleted row does not protect against retries, so a repeated order would get a
- * second invoice.
+ * changed since. Their claims stay, so a repeated order does not get a second invoice.
  *
  *     npx tsx examples/move-old-rows.ts
  */
@@ -11,19 +10,20 @@ import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { type AppNode, defineMachine, startNode, table } from "tsoracle/app";
 
-type Invoice = { id: string; year: number; number: bigint };
-type Batch = [string, Invoice][];
+type Invoice = { order: string; year: number };
+type Batch = [number: bigint, Invoice][];
 
 const ledger = defineMachine({
-  state: { invoices: table<string, Invoice>().indexed({ byYear: ["year"] }) },
+  state: { invoices: table<bigint, Invoice>().indexed({ byYear: ["year"] }) },
   commands: {
-    issue({ invoices }, { id, year }: { id: string; year: number }, tx) {
-      if (invoices.has(id)) return;
-      invoices.set(id, { id, year, number: tx.nextNumber("invoices", { first: 1n }) });
+    issue({ invoices }, invoice: Invoice, tx) {
+      const number = tx.nextNumber("invoices", { first: 1n });
+      invoices.set(number, invoice);
+      return number;
     },
     purge({ invoices }, batch: Batch) {
-      for (const [id, copy] of batch) {
-        if (isDeepStrictEqual(invoices.get(id), copy)) invoices.delete(id);
+      for (const [number, copy] of batch) {
+        if (isDeepStrictEqual(invoices.get(number), copy)) invoices.delete(number);
       }
     },
   },
@@ -48,10 +48,13 @@ async function moveYear(
 
 const directory = await mkdtemp(join(tmpdir(), "move-old-rows-"));
 const node = await startNode({ directory, machines: { ledger }, init: true });
-await node.machines.ledger.issue({ id: "order-1", year: 2026 });
-await node.machines.ledger.issue({ id: "order-2", year: 2027 });
+const issue = (order: string, year: number) =>
+  node.machines.ledger.issue({ order, year }, { claim: order });
+await issue("order-1", 2026);
+await issue("order-2", 2027);
 // A real application writes the batch to its database or bucket here.
-await moveYear(node, 2026, async (batch) => console.log(`stored ${batch.map(([id]) => id)}`));
+await moveYear(node, 2026, async (batch) => console.log(`stored ${batch.map(([key]) => key)}`));
+console.log(`order-1 still has invoice ${await issue("order-1", 2026)}`);
 console.log(`kept ${await node.read(({ ledger }) => ledger.invoices.keys())}`);
 await node.close();
 await rm(directory, { recursive: true });

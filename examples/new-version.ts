@@ -12,12 +12,11 @@ import { defineMachine, startNode, table } from "tsoracle/app";
 type Order = { id: string; customer: string; cents: number };
 
 const v1 = defineMachine({
-  state: { invoices: table<string, Order & { number: bigint; issuedAt: Date }>() },
+  state: { invoices: table<bigint, Order & { issuedAt: Date }>() },
   commands: {
     issue({ invoices }, order: Order, tx) {
-      if (invoices.has(order.id)) return;
       const number = tx.nextNumber("invoices", { first: 1n });
-      invoices.set(order.id, { ...order, number, issuedAt: tx.now });
+      invoices.set(number, { ...order, issuedAt: tx.now });
     },
   },
 });
@@ -34,9 +33,8 @@ const v2 = defineMachine({
   },
   commands: {
     issue({ invoices, balances }, order: Order, tx) {
-      if (invoices.has(order.id)) return;
       const number = tx.nextNumber("invoices", { first: 1n });
-      invoices.set(order.id, { ...order, number, issuedAt: tx.now });
+      invoices.set(number, { ...order, issuedAt: tx.now });
       balances.set(order.customer, (balances.get(order.customer) ?? 0) + order.cents);
     },
   },
@@ -44,10 +42,12 @@ const v2 = defineMachine({
 
 const directory = await mkdtemp(join(tmpdir(), "new-version-"));
 const before = await startNode({ directory, machines: { ledger: v1 }, init: true });
-await before.machines.ledger.issue({ id: "order-1", customer: "acme", cents: 1200 });
+const order = { id: "order-1", customer: "acme", cents: 1200 };
+await before.machines.ledger.issue(order, { claim: order.id });
 await before.close();
 
 const node = await startNode({ directory, machines: { ledger: v2 } });
+await node.machines.ledger.issue(order, { claim: order.id }); // Its claim survives the migration.
 const owed = await node.read(({ ledger }) => {
   if (node.status().machines[0]?.version === 2) return ledger.balances.get("acme") ?? 0;
   // In a cluster, version 1 stays active until the last member is upgraded.

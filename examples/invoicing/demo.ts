@@ -16,7 +16,9 @@ const responses: Invoice[] = [];
 
 async function issue(id: number): Promise<Invoice> {
   const order = { tenant: "acme", order: `order-${id}`, customer: "ada", cents: 1000 + id };
-  const invoice = await app.machines.ledger.issue(order); // It needs no retry after the kill.
+  // The client completes this call after the kill. The claim is for sending the order again.
+  const claim = `issue/${order.tenant}/${order.order}`;
+  const invoice = await app.machines.ledger.issue(order, { claim });
   responses.push(invoice);
   return invoice;
 }

@@ -1,4 +1,7 @@
-/** The machine, which gives each order one invoice number. */
+/**
+ * The machine, which gives each order one invoice number. It looks the order up instead of relying
+ * on a claim, because an invoice that was imported or put back has none.
+ */
 import { defineMachine, table } from "tsoracle/app";
 
 export const ledger = defineMachine({

@@ -20,6 +20,21 @@ test("a new series begins at midnight in Berlin", async () => {
   expect(await issue("early")).toMatchObject({ year: 2031, number: 1 });
 });
 
+test("an order has one invoice, with or without a claim", async () => {
+  await using cluster = await TestCluster.start({ machines: { ledger }, nodes: 1 });
+  const { issue, pay, purge } = cluster.node(1).machines.ledger;
+  const ref = { tenant: "a", order: "o1" };
+  const order = { ...ref, customer: "ada", cents: 1 };
+  const invoice = await issue(order, { claim: "first" });
+  for (const options of [{}, { claim: "second" }]) {
+    await expect(issue(order, options)).rejects.toMatchObject({ refusal: { code: "issued" } });
+  }
+  await pay(ref);
+  await purge(ref);
+  expect(await issue(order, { claim: "first" })).toEqual(invoice);
+  expect(await issue({ ...order, order: "o2" })).toMatchObject({ number: 2 });
+});
+
 test.skipIf(isMissing("postgres"))(
   "the copy satisfies foreign keys and unique constraints",
   async () => {

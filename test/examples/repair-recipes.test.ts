@@ -17,12 +17,13 @@ import { Processes } from "../support/processes/server-process.ts";
 const processes = new Processes();
 afterEach(() => processes.end());
 
-test("new-version: the migration computes the balances", async () => {
+test("new-version: the migration computes the balances, and a repeated order adds nothing", async () => {
   expect(await exampleOutput("new-version")).toBe("acme owes 1200 in version 2\n");
 });
 
-test("move-old-rows: only the stored rows are deleted", async () => {
-  expect(await exampleOutput("move-old-rows")).toBe("stored order-1\nkept order-2\n");
+test("move-old-rows: only the stored rows are deleted, and their orders keep their numbers", async () => {
+  const output = await exampleOutput("move-old-rows");
+  expect(output).toBe("stored 1\norder-1 still has invoice 1\nkept 2\n");
 });
 
 test("audit-trail: the consumer records a correction with its reason", async () => {

@@ -41,7 +41,7 @@ async function waitUntilReady(ready: readonly number[]): Promise<void> {
 async function issue(pod: number, order: number): Promise<unknown> {
   await using app = connect<{ ledger: typeof ledger }>(pods.clientOptionsOf(pod));
   const input = { tenant: "acme", order: `order-${order}`, customer: "ada", cents: 1 };
-  return (await app.machines.ledger.issue(input)).number;
+  return (await app.machines.ledger.issue(input, { claim: input.order })).number;
 }
 
 async function waitUntilArchived(pod: number, invoices: number): Promise<void> {

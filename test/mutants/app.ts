@@ -321,6 +321,18 @@ export const APP_MUTANTS: readonly Mutant[] = [
     tests: EDITS,
   },
   {
+    name: "app: tables: a version deletes a table by omitting it",
+    breaks: ["renamed-tables"],
+    edits: [
+      {
+        file: "src/machine/definition.ts",
+        find: "refuseOmittedTables(this, previous);",
+        replace: ";",
+      },
+    ],
+    tests: EDITS,
+  },
+  {
     name: "app: tables: a migration deletes a table that a rollback has left",
     breaks: ["renamed-tables"],
     edits: [

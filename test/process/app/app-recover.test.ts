@@ -54,6 +54,7 @@ const MIGRATED = defineMachine({
   version: 2,
   previous: machines.ledger,
   state: { orders: table<bigint, string>() },
+  dropped: ["invoices"],
   commands: { ignore() {} },
   migrate({ orders }, { invoices }) {
     for (const [order, number] of invoices.entries()) orders.set(number, order);

@@ -175,7 +175,9 @@ test("a table that a version deleted is empty when a later release declares it a
   const cluster = await start({ machines: { ledger: v1 }, nodes: 1 });
   await cluster.node(1).machines.ledger.issue({ id: 1 });
   const next = { version: 2, previous: v1, commands: {} };
-  const without = await cluster.deploy(1, { ledger: defineMachine({ ...next, state: {} }) });
+  const without = await cluster.deploy(1, {
+    ledger: defineMachine({ ...next, state: {}, dropped: ["records"] }),
+  });
   await cluster.until("version 2 is active", () => without.status().machines[0]?.version === 2);
   const node = await cluster.deploy(1, { ledger: defineMachine({ ...next, state: v1.state }) });
   expect(await node.read(({ ledger }) => ledger.records.size)).toBe(0);

@@ -14,6 +14,7 @@ const receipts = createShop({ receipts: "receipts" });
 const sales = createShop({ sales: "sales" });
 const REMEDIES = /receipts.*storedAs\("receipts"\).*dropped: \["receipts"\]/;
 
+type Tables = Record<string, Map<string, bigint>>;
 type Cluster = TestCluster<{ shop: Shop }>;
 
 async function startShop(nodes: number, options: object = {}) {
@@ -95,17 +96,13 @@ describe("a release that loses a table with rows and adds another", () => {
   const migrate = () => undefined;
   const RELEASES = {
     "the same version": sales,
-    "a new version without migrate": createShop(
-      { sales: "sales" },
-      { version: 2, previous: receipts },
-    ),
     "the version before a migration": createShop(
       { sales: "sales" },
       { version: 2, previous: sales, migrate },
     ),
-    "two new versions": createShop(
+    "a later version than the one that loses it": createShop(
       { sales: "sales" },
-      { version: 3, previous: createShop({}, { version: 2, previous: receipts }) },
+      { version: 2, previous: createShop({}) },
     ),
   };
 
@@ -144,15 +141,16 @@ describe("a release that loses a table with rows and adds another", () => {
     expect(Object.keys(cluster.node(1).status().machines[0]?.bytes ?? {})).toEqual(["sales"]);
   });
 
-  test("runs if its version has migrate", async () => {
+  test("runs if its version drops the table, which migrate can still read", async () => {
     await using cluster = await startShop(1);
-    await rollOut(
-      cluster,
-      createShop({ sales: "sales" }, { version: 2, previous: receipts, migrate }),
-    );
+    const migrate = (next: Tables, previous: Tables) =>
+      void next["sales"]?.set("order-1", previous["receipts"]?.get("order-1") ?? 0n);
+    const options = { version: 2, previous: receipts, dropped: ["receipts"], migrate };
+    await rollOut(cluster, createShop({ sales: "sales" }, options));
     const [status] = cluster.node(1).status().machines;
     expect(status).toMatchObject({ version: 2, problems: [] });
-    expect(status?.bytes).toEqual({ sales: 0 });
+    expect(Object.keys(status?.bytes ?? {})).toEqual(["sales"]);
+    expect(await cluster.node(1).machines.shop.buy({ order: "order-1" })).toBe(1n);
   });
 
   test("is only suspected in data without a record of its tables", async () => {
@@ -240,19 +238,24 @@ describe("a new version", () => {
   );
 
   test.each([
-    [{ sales: "sales", accounts: "accounts" }, [], ["receipts"]],
-    [{ sales: "receipts", accounts: "accounts" }, [], []],
-    [{ accounts: "accounts" }, ["receipts"], []],
-  ])(
-    "with the tables %j and dropped %j warns that it deletes %j",
-    async (tables, dropped, lost) => {
-      await using cluster = await startShop(3, { machines: { shop: v1 } });
-      const shop = createShop(tables, { version: 2, previous: v1, dropped, migrate: () => {} });
-      await cluster.deploy(3, { shop });
-      const warned = cluster.warnings.filter(({ event }) => event === "table-deleted");
-      expect(warned.map((each) => each["table"])).toEqual(lost);
-    },
-  );
+    [{ sales: "sales", accounts: "accounts" }, {}, '"receipts"'],
+    [{ sales: "sales", accounts: "accounts" }, { migrate() {} }, '"receipts"'],
+    [{ receipts: "other", accounts: "accounts" }, {}, '"receipts"'],
+    [{ accounts: "accounts" }, { dropped: ["receipts.byNumber"] }, '"receipts"'],
+    [{}, { dropped: ["receipts"] }, '"accounts"'],
+    [{}, {}, '"receipts", "accounts"'],
+  ])("with the tables %j and %j is refused, because it omits %s", (tables, options, omitted) => {
+    const define = () => createShop(tables, { version: 2, previous: v1, ...options });
+    expect(define).toThrow(`add dropped: [${omitted}]`);
+    expect(define).toThrow(expect.objectContaining({ code: "TSO_INVALID_OPTION" }));
+  });
+
+  test("names an omitted table by its stored name, and need not repeat an earlier drop", () => {
+    const options = { version: 2, previous: v1, dropped: ["accounts"] };
+    const v2 = createShop({ sales: "receipts" }, options);
+    expect(() => createShop({ sales: "sales" }, { version: 3, previous: v2 })).toThrow(REMEDIES);
+    expect(createShop({ sales: "receipts" }, { version: 3, previous: v2 }).version).toBe(3);
+  });
 
   test("does not make a table readable that a version in between changes", async () => {
     await using cluster = await startShop(3, { machines: { shop: v1 } });
@@ -265,8 +268,7 @@ describe("a new version", () => {
 
   test("is not activated if its migration writes to a table that it does not list", async () => {
     await using cluster = await startShop(1, { machines: { shop: v1 } });
-    const migrate = (tables: Record<string, Map<string, bigint>>) =>
-      void tables["accounts"]?.set("a", 0n);
+    const migrate = (tables: Tables) => void tables["accounts"]?.set("a", 0n);
     await rollOut(
       cluster,
       createShop(names, { version: 2, previous: v1, changedTables: ["receipts"], migrate }),

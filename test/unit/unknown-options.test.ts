@@ -255,11 +255,11 @@ describe("with a running application", () => {
     });
   });
 
-  test.each(["claim", "idempotencyKey"])("a command with %s has no effect", async (name) => {
+  test.each(["claimId", "idempotencyKey"])("a command with %s has no effect", async (name) => {
     for (const { put } of [node().machines.shop, remote().machines.shop]) {
       await expect(put(name, { [name]: "order-1" })).rejects.toMatchObject({
         code: "TSO_INVALID_ARGUMENT",
-        message: expect.stringContaining("put an ID into its input"),
+        message: expect.stringContaining("pass claim"),
       });
     }
     expect(await node().read(({ shop }) => shop.rows.has(name))).toBe(false);

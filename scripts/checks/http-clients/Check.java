@@ -40,16 +40,18 @@ public class Check {
 
     // The application's command and queries.
     var order = Map.of("order", "java \u00e9", "cents", Map.of("$bigint", "9007199254740993"));
-    var invoice = (Map<?, ?>) api.callLedgerIssue(new CallRequest().input(order)).getResult();
+    var issue = new CallRequest().input(order);
+    var invoice = (Map<?, ?>) api.callLedgerIssue("java", issue).getResult();
+    assert api.callLedgerIssue("java", issue).getResult().equals(invoice) : invoice;
     assert invoice.get("cents").equals(order.get("cents")) : invoice;
-    var found = api.callLedgerFind(new CallRequest().input("java \u00e9"));
+    var found = api.callLedgerFind(null, new CallRequest().input("java \u00e9"));
     assert found.getResult().equals(invoice) : found;
-    var missing = api.callLedgerFind(new CallRequest().input(""));
+    var missing = api.callLedgerFind(null, new CallRequest().input(""));
     assert missing.getResult() == null : missing;
-    var count = api.callLedgerCount(null);
+    var count = api.callLedgerCount(null, null);
     assert ((Number) count.getResult()).intValue() >= 1 : count;
     try {
-      throw new AssertionError(api.callLedgerIssue(new CallRequest().input(order)));
+      throw new AssertionError(api.callLedgerIssue(null, issue));
     } catch (ApiException error) {
       var refusal = Problem.fromJson(error.getResponseBody()).getRefusal();
       assert refusal.getCode().equals("issued") && refusal.getData().equals(invoice) : refusal;

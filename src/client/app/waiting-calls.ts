@@ -3,8 +3,9 @@ import { Aborts } from "../../lib/base/aborts.ts";
 import { OracleError } from "../../lib/base/errors.ts";
 import type { PeerTimers } from "../../lib/platform/timers.ts";
 import type { Call } from "../../machine/entries.ts";
-import { removeUser } from "../../machine/features.ts";
+import { describeCalled, splitClaim } from "../../machine/features.ts";
 import type { CallLimits } from "../limits.ts";
+import { adviseOnRepeat } from "./claims.ts";
 
 export interface CallMeter {
   countCall(ms: number): void;
@@ -127,7 +128,7 @@ export class WaitingCalls {
   /** @param unsent the error if no copy of the call can take effect */
   abandon(call: WaitingCall, unsent: unknown, why: string): void {
     if (this.#parts.isSent(call)) {
-      const detail = `${removeUser(call.command)} may take effect: ${why}`;
+      const detail = describeUnknownOutcome(call.command, why);
       this.reject(call, new OracleError("TSO_OUTCOME_UNKNOWN", detail, { cause: unsent }));
     } else {
       this.reject(call, unsent);
@@ -165,4 +166,11 @@ export class WaitingCalls {
     call.forgetSignal?.();
     this.#parts.onRemoved?.();
   }
+}
+
+function describeUnknownOutcome(called: string, why: string): string {
+  const detail = `${describeCalled(called)} may take effect: ${why}`;
+  // A built-in command takes no claim.
+  if (called.startsWith("#")) return detail;
+  return `${detail}. ${adviseOnRepeat(splitClaim(called)[1] !== undefined)}`;
 }

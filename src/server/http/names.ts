@@ -2,9 +2,10 @@
  * Reads the key, the lease ID and the claim of a request. Anything ambiguous is refused, because a
  * misread name would allocate from another sequence, or allocate twice.
  */
+import type { IncomingMessage } from "node:http";
 import { whyPlaceholder } from "../../lib/base/placeholders.ts";
 import { CLAIM_BYTES_MAX } from "../../oracle/rules/limits.ts";
-import { u64 } from "./fields.ts";
+import { optional, text, u64, withLength } from "./fields.ts";
 import { invalid, quote } from "./problem.ts";
 
 /** Clients and proxies remove or resolve such segments, and not all in the same way. */
@@ -38,15 +39,33 @@ export function readLeaseId(id: string): bigint {
   return BigInt(id);
 }
 
-/** @param headers The value of each `Idempotency-Key` header. */
-export function readClaim(headers: readonly string[], inBody: string | undefined): string {
+/** The field for a claim that a header cannot carry. */
+export const CLAIM_FIELD = optional(
+  withLength(
+    text(`The claim, instead of Idempotency-Key: 1 to ${CLAIM_BYTES_MAX} bytes of UTF-8.`),
+    1,
+    CLAIM_BYTES_MAX,
+  ),
+);
+
+/** Returns the value of `Idempotency-Key`, if the request has that header and no other claim. */
+export function readClaimHeader(
+  { headersDistinct }: IncomingMessage,
+  inBody: string | undefined,
+): string | undefined {
+  const headers = headersDistinct["idempotency-key"] ?? [];
   const [header] = headers;
   if (headers.length + (inBody === undefined ? 0 : 1) > 1) {
     throw invalid(
       'the request has several claims: send either one Idempotency-Key header or the field "claim"',
     );
   }
-  const claim = header === undefined ? inBody : readHeader(header);
+  return header === undefined ? undefined : readHeader(header);
+}
+
+/** Returns the claim of a request for numbers. */
+export function readClaim(request: IncomingMessage, inBody: string | undefined): string {
+  const claim = readClaimHeader(request, inBody) ?? inBody;
   if (claim === undefined) {
     throw invalid(
       "a request for numbers needs an Idempotency-Key header, because HTTP clients and proxies may send it twice; use the ID of the record that you are numbering, as in curl -X POST -H 'Idempotency-Key: order-1042'",

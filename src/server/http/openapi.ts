@@ -29,7 +29,7 @@ const PATH_PARAMETERS = {
 const CLAIM_HEADER = {
   name: "Idempotency-Key",
   in: "header",
-  description: `The claim, such as an order ID: 1 to ${CLAIM_BYTES_MAX} ASCII characters, bare or in double quotes. Required unless the body has a claim. Every request with the same key, count and claim returns the same numbers.`,
+  description: `The claim, such as an order ID: 1 to ${CLAIM_BYTES_MAX} ASCII characters, bare or in double quotes.`,
   // In double quotes, every character may be escaped.
   schema: { type: "string", minLength: 1, maxLength: 2 * CLAIM_BYTES_MAX + 2 },
 };
@@ -52,7 +52,7 @@ const PROBLEM = {
       type: "string",
       enum: ["not-applied", "unknown"],
       description:
-        "Whether this request may have taken effect. If it is unknown, send it again, unless it calls a command.",
+        "Whether this request may have taken effect. If it is unknown, send it again, unless it calls a command without a claim.",
     },
     refusal: {
       ...EXTENSIBLE,

@@ -8,7 +8,6 @@ import { Refused } from "../../client/sequences/refused.ts";
 import { epochFromParts } from "../../lib/base/epoch.ts";
 import { invariant } from "../../lib/base/invariant.ts";
 import type { EpochWire, RenewLeaseResponse } from "../../lib/gen/tsoracle/v1/tso.ts";
-import { CLAIM_BYTES_MAX } from "../../oracle/rules/limits.ts";
 import { describeHold, isHold } from "../../oracle/rules/lost-leases.ts";
 import { GRANT_COUNT_MAX, packTimestamp } from "../../oracle/rules/timestamp.ts";
 import {
@@ -27,7 +26,7 @@ import {
   type Values,
   withLength,
 } from "./fields.ts";
-import { readClaim, readKey, readLeaseId } from "./names.ts";
+import { CLAIM_FIELD, readClaim, readKey, readLeaseId } from "./names.ts";
 import { describeApi, type Operation } from "./openapi.ts";
 import { invalid, Problem, quote } from "./problem.ts";
 
@@ -104,7 +103,8 @@ export const ROUTES: readonly Route[] = [
     method: "POST",
     path: "/v1/sequences/{key}/next",
     summary: "Allocate the next numbers of a sequence, once for each claim",
-    description: "Send exactly one claim: either the Idempotency-Key header or the field claim.",
+    description:
+      "Send exactly one claim: either the Idempotency-Key header or the field claim. Every request with the same key, count and claim returns the same numbers.",
     calls: ["createSeq", "claimSeq"],
     body: {
       count: optional(integer("How many to allocate. Default: 1.", 1, 2 ** 32 - 1)),
@@ -114,13 +114,7 @@ export const ROUTES: readonly Route[] = [
           "A time before the claim was first used. Required if claims expire, unless the server dates them on arrival.",
         ),
       ),
-      claim: optional(
-        withLength(
-          text(`The claim, instead of Idempotency-Key: 1 to ${CLAIM_BYTES_MAX} bytes of UTF-8.`),
-          1,
-          CLAIM_BYTES_MAX,
-        ),
-      ),
+      claim: CLAIM_FIELD,
     },
     answer: {
       key,
@@ -131,7 +125,7 @@ export const ROUTES: readonly Route[] = [
     },
     run: async ({ count = 1, first, since, claim: inBody }, { oracle, parameter, request }) => {
       const key = readKey(parameter);
-      const claim = readClaim(request.headersDistinct["idempotency-key"] ?? [], inBody);
+      const claim = readClaim(request, inBody);
       const sinceMs =
         since === undefined
           ? undefined

@@ -19,6 +19,7 @@ export interface ApplicationCall {
   readonly name: string;
   readonly input: unknown;
   readonly requires: readonly string[];
+  readonly idempotencyKey?: string | undefined;
   readonly deadlineMs: number | undefined;
 }
 

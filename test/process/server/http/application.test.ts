@@ -7,6 +7,7 @@ import { loadSync, type MethodDefinition } from "@grpc/proto-loader";
 import { Validator } from "@seriousme/openapi-schema-validator";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { defineMachine, startNode, table } from "../../../../src/app/index.ts";
+import { connect } from "../../../../src/client/index.ts";
 import { silentLogger } from "../../../../src/lib/base/logger.ts";
 import { createToken } from "../../../../src/server/access/rules.ts";
 import { reservePort, reservePorts } from "../../../support/processes/ports.ts";
@@ -123,6 +124,8 @@ describe("a stock gRPC client", () => {
     expect(await grpc({ name: "concealed" })).toEqual(invalid("does not expose"));
     expect(await grpc({ name: "add", requires: ["tax"] })).toEqual(invalid("features"));
     expect(await grpc({ name: "total", requires: ["tax"] })).toEqual(invalid("is a query"));
+    expect(await grpc({ name: "total", requires: ["claim=a"] })).toEqual(invalid("Only a command"));
+    expect(await grpc({ name: "add", requires: ["claim="] })).toEqual(invalid("0 bytes"));
     expect(await grpc({ name: "add", deadlineMs: 60_001 })).toEqual(invalid("limit is 60000"));
     expect(await grpc({ name: "add" }, reader.token)).toMatchObject({
       status: "PERMISSION_DENIED",
@@ -141,6 +144,13 @@ describe.skipIf(isMissing("curl"))("curl", () => {
     const before = await readTotal();
     expect(await post("add", `{"input":${TAGGED}}`)).toEqual([200, { result: JSON.parse(ECHO) }]);
     expect(await post("total", "")).toEqual([200, { result: before + 1 }]);
+  });
+
+  test("may send an Idempotency-Key with a query, whose result is not stored", async () => {
+    const header = ["-H", "Idempotency-Key: every-post"];
+    const [, { result }] = await post("total", "", header);
+    await post("add", "");
+    expect(await post("total", "", header)).toEqual([200, { result: result + 1 }]);
   });
 
   test("receives a large double with an exponent, and may send a byte order mark", async () => {
@@ -174,7 +184,15 @@ describe.skipIf(isMissing("curl"))("curl", () => {
       ["add", "[1]", [], 400, "a JSON object"],
       ["add", '{"requires":["tax"]}', [], 400, "features"],
       ["add", `{"input":"${"x".repeat(17_000)}"}`, [], 413, "larger"],
-      ["add", "", ["-H", "Idempotency-Key: a"], 400, "Idempotency-Key"],
+      ["add", "", ["-H", "Idempotency-Key;"], 400, "0 bytes"],
+      ["add", "", ["-H", "Idempotency-Key: a, b"], 400, "one value"],
+      ["add", "", ["-H", "Idempotency-Key: é"], 400, 'the field "claim"'],
+      ["add", "", ["-H", 'Idempotency-Key: "a "'], 400, "padding"],
+      ["add", "", ["-H", "Idempotency-Key: a", "-H", "Idempotency-Key: a"], 400, "several"],
+      ["add", '{"claim":"a"}', ["-H", "Idempotency-Key: b"], 400, "several"],
+      ["add", '{"requires":["claim=a"]}', ["-H", "Idempotency-Key: b"], 400, "several"],
+      ["add", '{"claim":null}', [], 400, "claim must be a string"],
+      ["total", '{"claim":"a"}', [], 400, "Only a command"],
       ["add", "", ["-H", "Origin: null"], 403, "Origin"],
       ["add", "", ["-X", "GET"], 405, "POST"],
     ] as const) {
@@ -204,6 +222,7 @@ describe.skipIf(isMissing("curl"))("curl", () => {
       expect(await new Validator().validate(document)).toEqual({ valid: true });
       const operation = JSON.stringify(document.paths["/v1/machines/counter/total"]);
       expect(operation).toMatch(/schemas\/CallRequest.*schemas\/CallResponse/);
+      expect(operation).toContain('"name":"Idempotency-Key","in":"header"');
     }
   });
 });
@@ -215,6 +234,42 @@ test.skipIf(isMissing("curl")).each([
   const message = expect.not.stringContaining("the total is");
   expect(await grpc({ name })).toMatchObject({ code, details: message });
   expect((await post(name, ""))[1]).toMatchObject({ code, detail: message });
+});
+
+describe.skipIf(isMissing("curl"))("a claim", () => {
+  test.each([
+    ["a+b@c%2B=d e", ["a+b@c%2B=d e", '"a+b@c%2B=d e"']],
+    ['a,"b"', ['"a,\\"b\\""']],
+    ["注文-é", []],
+  ])("%s is one call over every transport", async (claim, headers) => {
+    const before = await readTotal();
+    await using app = connect<{ counter: typeof counter }>({
+      endpoints: `${target.server.address}`,
+      token: writer.token,
+    });
+    const requires = [`claim=${claim}`];
+    const echo = [200, { result: JSON.parse(ECHO) }];
+    expect(await grpc({ name: "add", input: TAGGED, requires })).toEqual({ result: ECHO });
+    expect(await post("add", `{"input":${TAGGED},"claim":${JSON.stringify(claim)}}`)).toEqual(echo);
+    for (const header of headers) {
+      const args = ["-H", `Idempotency-Key: ${header}`];
+      expect(await post("add", `{"input":${TAGGED}}`, args)).toEqual(echo);
+    }
+    expect(await cli(["add", TAGGED, "--claim", claim])).toMatchObject({ stdout: `${ECHO}\n` });
+    await app.machines.counter.add([2n ** 64n - 1n, Uint8Array.of(1, 2), { $a: "é" }], { claim });
+    expect(await readTotal()).toBe(before + 1);
+  });
+
+  test("with another input has the same code over every transport", async () => {
+    const code = "TSO_CLAIM_DIFFERS";
+    const header = ["-H", "Idempotency-Key: differs"];
+    await post("add", '{"input":1}', header);
+    expect(await post("add", '{"input":2}', header)).toMatchObject([422, { code }]);
+    const overGrpc = await grpc({ name: "add", requires: ["claim=differs"] });
+    expect(overGrpc).toMatchObject({ status: "ALREADY_EXISTS", code });
+    const ended = await cli(["add", "--claim", "differs"]);
+    expect(ended).toMatchObject({ code: 3, stderr: expect.stringContaining(code) });
+  });
 });
 
 describe("tsoracle call", () => {
@@ -231,19 +286,34 @@ describe("tsoracle call", () => {
     [["add", "order-17"], 2, `'"order-17"'`],
     [["decline", "\ufeff1"], 3, "TSO_COMMAND_REFUSED"],
     [["add", ""], 2, "not valid JSON"],
+    [["add", "--claim", ""], 2, "0 bytes"],
+    [["add", "--claim", "a\r"], 2, "CRLF"],
+    [["add", "--requires", "claim=a"], 2, "--claim"],
+    [["total", "--claim", "a"], 2, "Only a command"],
   ])("%j exits with %i", async (args, code, text) => {
     expect(await cli(args)).toEqual({ code, stdout: "", stderr: expect.stringContaining(text) });
   });
 
   test("does not repeat a command whose response is lost", async () => {
     const before = await readTotal();
-    const proxy = await FaultProxy.start(`${target.server.address}`, (_, far) => ({
-      responses: { chunk: (bytes) => (bytes.includes("writer") ? void far.destroy() : bytes) },
-    }));
-    onTestFinished(() => proxy.close());
-    const ended = await cli(["add"], `${proxy.address},${target.server.address}`);
+    const ended = await cli(["add"], await loseFirstResponse("writer"));
     expect(ended).toMatchObject({ code: 4, stderr: expect.stringContaining("outcome is unknown") });
     expect(await readTotal()).toBe(before + 1);
+  });
+
+  test("repeats such a command if it has a claim", async () => {
+    const before = await readTotal();
+    const ended = await cli(["add", TAGGED, "--claim", "lost"], await loseFirstResponse("writer"));
+    expect(ended).toMatchObject({ code: 0, stdout: `${ECHO}\n` });
+    expect(await readTotal()).toBe(before + 1);
+  });
+
+  test("does not take the refusal of a retry for the outcome of the first attempt", async () => {
+    const ended = await cli(
+      ["decline", "1", "--claim", "no"],
+      await loseFirstResponse("tsoracle-"),
+    );
+    expect(ended).toMatchObject({ code: 4, stderr: expect.stringContaining("COMMAND_REFUSED") });
   });
 });
 
@@ -280,6 +350,22 @@ async function startCluster() {
       oracle: { listen: "127.0.0.1:0", httpListen: "127.0.0.1:0" },
     });
   return Promise.all([1, 2, 3].map(start));
+}
+
+/** Returns the address of a proxy that breaks the connection at the first response with `text`. */
+async function loseFirstResponse(text: string): Promise<string> {
+  let isLost = false;
+  const proxy = await FaultProxy.start(`${target.server.address}`, (_, far) => ({
+    responses: {
+      chunk: (bytes) => {
+        if (isLost || !bytes.includes(text)) return bytes;
+        isLost = true;
+        return void far.destroy();
+      },
+    },
+  }));
+  onTestFinished(() => proxy.close());
+  return proxy.address;
 }
 
 function readTotal(): Promise<number> {

@@ -24,7 +24,12 @@ export interface CallRequest {
    * ignored.
    */
   input: string;
-  /** The features that every member must have. Only for a command. */
+  /**
+   * The features that every member must have, and at most one claim, as in "claim=order-17". Only
+   * for a command. A claim is an idempotency key of 1 to 256 bytes, which needs no escaping: a
+   * repeat by the same user returns the first result. It is not a separate field, because older
+   * servers would ignore that.
+   */
   requires: string[];
   /** The time limit in milliseconds, at most 60,000. 0 stands for 10,000. */
   deadlineMs: number;
@@ -95,7 +100,7 @@ export interface SessionCall {
   command: string;
   /** MessagePack. */
   input: Buffer;
-  /** The features that every member must have. */
+  /** As in CallRequest. */
   requires: string[];
 }
 
@@ -1032,7 +1037,8 @@ export const ApplicationServiceDefinition = {
   methods: {
     /**
      * Runs one command or query, with JSON values and without a session. A repeated request runs
-     * again. Every failure is a status, with a code such as TSO_COMMAND_REFUSED in the trailer
+     * again, unless `requires` has a claim.
+     * Every failure is a status, with a code such as TSO_COMMAND_REFUSED in the trailer
      * `tsoracle-code`. After UNKNOWN, or a status without that trailer, a command may take effect.
      * The trailer `tsoracle-refusal-bin` has the `code` and `data` of a refusal, as JSON. If that
      * exceeds 2 KiB, `"truncated":true` replaces the data.

@@ -1,4 +1,5 @@
 /** Attaches a schema to a command or a query. */
+import { shareRegistry } from "../../lib/base/copies.ts";
 import { invalidOption } from "../../lib/base/errors.ts";
 import {
   type InputSchema,
@@ -6,7 +7,6 @@ import {
   type QueryContext,
   type Transaction,
 } from "../../machine/definition.ts";
-import { shareRegistry } from "../../machine/shared-registry.ts";
 
 /** The schemas of the functions that `command` and `query` have returned. */
 export const ownSchemas = shareRegistry("ownSchemas", new WeakMap<object, InputSchema>());

@@ -1,4 +1,5 @@
 /** An application that `tsoracle serve paxos --app` runs, with the options of a server. */
+import { inThisRelease, shareClass } from "../../lib/base/copies.ts";
 import { kindOf } from "../../lib/base/encoding/bytes.ts";
 import { invalidOption } from "../../lib/base/errors.ts";
 import { refuseUnknownOptions } from "../../lib/base/known-options.ts";
@@ -45,6 +46,10 @@ export interface ApplicationOptions<M extends Machines = Machines>
 
 /** The result of {@link defineApplication}. */
 export class ApplicationDefinition<M extends Machines = Machines> {
+  static {
+    shareClass(ApplicationDefinition, inThisRelease("ApplicationDefinition"));
+  }
+
   /** The options that were passed to `defineApplication`. */
   readonly options: ApplicationOptions<M>;
 

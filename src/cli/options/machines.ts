@@ -41,7 +41,7 @@ export async function loadMachines({
   for (const [name, machine] of Object.entries(instances.machines)) {
     if (typeof machine?.apply !== "function") {
       throw usageError(
-        `${name} in --machines ${path} is not a machine, or was defined with another installation of tsoracle: run the application's own command, with \`npx tsoracle\``,
+        `${name} in --machines ${path} is not a machine, or was defined with another version of tsoracle: run the application's own command, with \`npx tsoracle\``,
       );
     }
   }
@@ -65,7 +65,7 @@ export async function loadApplication(path: string): Promise<ApplicationOptions>
   throw usageError(
     definition?.options?.machines === undefined
       ? `--app ${path} must end with: export default defineApplication({ machines, start })`
-      : `--app ${path} uses another copy of tsoracle than this command: run the application's own node_modules/.bin/tsoracle, and do not bundle the package`,
+      : `--app ${path} uses another copy of tsoracle, with another version than this command: run the application's own node_modules/.bin/tsoracle`,
   );
 }
 

@@ -1,3 +1,4 @@
+import { inThisRelease, shareClass } from "./copies.ts";
 import { hideSecrets } from "./secrets.ts";
 
 /**
@@ -51,9 +52,6 @@ export interface AllocatedBlock {
   readonly count: number;
 }
 
-/** Marks the prototype of `OracleError` in every copy of the package. */
-const BRAND = Symbol.for("tsoracle.OracleError");
-
 /**
  * An expected failure. Programs should check `code`. The message is intended for humans and may
  * change in any release.
@@ -64,8 +62,7 @@ const BRAND = Symbol.for("tsoracle.OracleError");
  */
 export class OracleError extends Error {
   static {
-    Object.defineProperty(OracleError.prototype, BRAND, { value: true });
-    Object.defineProperty(OracleError, Symbol.hasInstance, { value: hasInstance });
+    shareClass(OracleError, "OracleError");
   }
 
   override readonly name = "OracleError";
@@ -133,13 +130,6 @@ export class OracleError extends Error {
   }
 }
 
-/** Subclasses inherit this method, and keep the ordinary meaning of `instanceof`. */
-function hasInstance(this: unknown, value: unknown): boolean {
-  if (this !== OracleError) return Function.prototype[Symbol.hasInstance].call(this, value);
-  if (typeof value !== "object" || value === null) return false;
-  return Object.getPrototypeOf(value)?.[BRAND] === true;
-}
-
 /** Whether the server did not know the caller, or the caller lacks a right. */
 export function isAccessError(error: unknown): error is OracleError & {
   readonly code: "TSO_UNAUTHENTICATED" | "TSO_DENIED";
@@ -174,6 +164,10 @@ export function invalidOption(message: string, options?: ErrorOptions): OracleEr
 
 /** Intact data that the running release cannot apply. It stops a node, but is not a bug. */
 export class WrongRelease extends OracleError {
+  static {
+    shareClass(WrongRelease, inThisRelease("WrongRelease"));
+  }
+
   constructor(detail: string) {
     super("TSO_WRONG_FORMAT", detail);
   }

@@ -1,3 +1,4 @@
+import { inThisRelease, shareRegistry } from "./copies.ts";
 import type { FailpointName } from "./failpoint-sites.ts";
 import { invariant } from "./invariant.ts";
 
@@ -7,8 +8,11 @@ export type FailpointResult = "drop" | void;
 /** The action of an armed site: it returns, throws, or delays by returning a promise. */
 export type Failure = () => FailpointResult | Promise<FailpointResult>;
 
-const armed = new Map<string, Failure>();
-let anyArmed = false;
+const shared = shareRegistry(inThisRelease("failpoints"), {
+  armed: new Map<string, Failure>(),
+  anyArmed: false,
+});
+const { armed } = shared;
 
 /**
  * A site at which a test can make production code throw, wait or crash. While no failpoint is
@@ -16,26 +20,26 @@ let anyArmed = false;
  * (failpointsArmed()) await failpoint("x")`.
  */
 export function failpoint(name: FailpointName): FailpointResult | Promise<FailpointResult> {
-  return anyArmed ? armed.get(name)?.() : undefined;
+  return shared.anyArmed ? armed.get(name)?.() : undefined;
 }
 
 /** Whether any failpoint is armed. */
 export function failpointsArmed(): boolean {
-  return anyArmed;
+  return shared.anyArmed;
 }
 
 /** For synchronous sites: whether the next step is to be skipped. */
 export function isDropped(name: FailpointName): boolean {
-  return anyArmed && armed.get(name)?.() === "drop";
+  return shared.anyArmed && armed.get(name)?.() === "drop";
 }
 
 /** Arms a site. Call the returned function to disarm it. */
 export function armFailpoint(name: string, failure: Failure): () => void {
   invariant(!armed.has(name), "a failpoint is armed once", { name });
   armed.set(name, failure);
-  anyArmed = true;
+  shared.anyArmed = true;
   return () => {
     armed.delete(name);
-    anyArmed = armed.size > 0;
+    shared.anyArmed = armed.size > 0;
   };
 }

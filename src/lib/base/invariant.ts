@@ -1,3 +1,5 @@
+import { inThisRelease, shareClass } from "./copies.ts";
+
 export type Details = Readonly<Record<string, unknown>>;
 
 /**
@@ -5,6 +7,10 @@ export type Details = Readonly<Record<string, unknown>>;
  * invariant that was violated.
  */
 export class InvariantViolation extends Error {
+  static {
+    shareClass(InvariantViolation, inThisRelease("InvariantViolation"));
+  }
+
   override readonly name = "InvariantViolation";
   readonly claim: string;
   readonly details: Details;

@@ -1,4 +1,5 @@
 /** The error of a simulated run, which says how to repeat it. */
+import { inThisRelease, shareClass } from "../../lib/base/copies.ts";
 import { messageOf } from "../../lib/base/errors.ts";
 import type { ScheduledFault } from "./fault.ts";
 import type { Run } from "./run.ts";
@@ -25,6 +26,10 @@ export interface FailureParts {
  * @category Start here
  */
 export class SimulationFailure extends Error {
+  static {
+    shareClass(SimulationFailure, inThisRelease("SimulationFailure"));
+  }
+
   override readonly name = "SimulationFailure";
   readonly seed: number;
   readonly profile: Profile;

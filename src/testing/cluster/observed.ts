@@ -2,6 +2,7 @@
  * The observers of a simulated cluster. They see and check the state of all nodes, and do not
  * influence the run.
  */
+import { inThisRelease, shareClass } from "../../lib/base/copies.ts";
 import type { NodeId, Slot } from "../../lib/base/ids.ts";
 import type { Ballot } from "../../paxos/core/model/ballot.ts";
 import type { RequestNumber } from "../../paxos/core/model/effects.ts";
@@ -77,6 +78,10 @@ export interface ClusterObserver {
  * @category Start here
  */
 export class Violation extends Error {
+  static {
+    shareClass(Violation, inThisRelease("Violation"));
+  }
+
   override readonly name = "Violation";
   /**
    * The name of the check that failed. The protocol's checks (`agreement`, `ack-durable` and so on)

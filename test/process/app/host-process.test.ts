@@ -81,7 +81,7 @@ test("a command has no time limit while the inspector is open, and the node warn
   expect(stderr.match(/no time limit/g)).toHaveLength(1);
 });
 
-test("errors, schemas and metrics work across two copies of the package", async () => {
+test("machines, errors, schemas and metrics work across two copies of the package", async () => {
   const project = createProject({
     "main.mjs": `
       import * as own from "tsoracle/app";
@@ -95,11 +95,10 @@ test("errors, schemas and metrics work across two copies of the package", async 
         raise: () => { throw new other.OracleError("TSO_COMMAND_REFUSED", "no"); },
         checked: other.command(never, () => 1),
       };
-      const start = (m) => own.startNode({ directory: "data", machines: { m }, init: true });
-      const foreign = await start(other.defineMachine({ state, commands })).catch((error) => error);
-      const node = await start(own.defineMachine({ state, commands }));
+      const m = other.defineMachine({ state, commands });
+      const node = await own.startNode({ directory: "data", machines: { m }, init: true });
       const calls = Object.keys(commands).map((name) => node.machines.m[name]().catch((e) => e));
-      const errors = [foreign, ...(await Promise.all(calls))];
+      const errors = await Promise.all(calls);
       const registry = new Registry();
       const unregister = registerMetrics({ server: node.server, registry });
       const hasBuckets = (await registry.metrics()).includes("_bucket{");
@@ -109,12 +108,7 @@ test("errors, schemas and metrics work across two copies of the package", async 
       await node.close();`,
   });
   expect((await run(project)).printed).toEqual({
-    codes: [
-      "TSO_INVALID_OPTION",
-      "TSO_COMMAND_REFUSED",
-      "TSO_COMMAND_REFUSED",
-      "TSO_INVALID_ARGUMENT",
-    ],
+    codes: ["TSO_COMMAND_REFUSED", "TSO_COMMAND_REFUSED", "TSO_INVALID_ARGUMENT"],
     hasBuckets: true,
   });
 });

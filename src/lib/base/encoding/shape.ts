@@ -3,6 +3,7 @@
  * converts a value to plain arrays, numbers and bytes for msgpack. `read` validates its entire
  * input, so a decoded value always has the declared type.
  */
+import { inThisRelease, shareClass } from "../copies.ts";
 import { type Epoch, epochFromParts, epochParts } from "../epoch.ts";
 import { OracleError, WrongRelease } from "../errors.ts";
 import { decodeUtf8Strict, encodeUtf8, isBytes } from "./bytes.ts";
@@ -38,6 +39,10 @@ export interface Codec<T> {
  * malformed, because replicas that run the later release accept it and the states would diverge.
  */
 export class NewerFormat extends WrongRelease {
+  static {
+    shareClass(NewerFormat, inThisRelease("NewerFormat"));
+  }
+
   constructor(what: string, found: number, known: number) {
     super(`${what} has format ${found}, and this release reads up to ${known}`);
   }

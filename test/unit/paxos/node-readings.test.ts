@@ -24,7 +24,7 @@ test("a node counts its flushes and snapshots, and knows how much room its disk 
   expect(disk.writingForMs).toBe(0);
   expect(disk.freeBytes).toBeGreaterThan(0);
   expect(snapshots).toEqual({ taken: 1, failed: 0 });
-  expect(formats).toEqual({ min: 1, max: 11, common: 11 });
+  expect(formats).toEqual({ min: 1, max: 12, common: 12 });
 });
 
 test("a hanging write is visible while it hangs", async () => {

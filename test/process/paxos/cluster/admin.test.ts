@@ -58,7 +58,7 @@ describe("the members of a cluster with three founders", () => {
         endpoint: machine(id).endpoint,
       })),
     });
-    expect(formats).toMatch(/^every member reads format 11/m);
+    expect(formats).toMatch(/^every member reads format 12/m);
   });
 
   test("are shown while one of them hangs", async () => {

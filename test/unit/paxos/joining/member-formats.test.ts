@@ -113,8 +113,8 @@ test("each node reports which formats the others read", async () => {
         .peers.every(({ formats }) => formats !== undefined),
     ),
   );
-  expect(reported(1)).toEqual([[2, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11]], [3, OLD_FORMATS], 11]);
-  expect(reported(2)).toEqual([[1, FORMATS], [3, OLD_FORMATS], 11]);
+  expect(reported(1)).toEqual([[2, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]], [3, OLD_FORMATS], 12]);
+  expect(reported(2)).toEqual([[1, FORMATS], [3, OLD_FORMATS], 12]);
 });
 
 test("a driver on a channel names the members, and applies no command that one cannot read", async () => {

@@ -232,4 +232,16 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
     ],
     tests: ["test/unit/machine/stored-formats.test.ts"],
   },
+  {
+    name: "connect: a call loses its claim",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/client/app/connect.ts",
+        find: "const claim = readClaim(options);",
+        replace: "const claim = void readClaim(options);",
+      },
+    ],
+    tests: ["test/unit/app/remote/claims.test.ts"],
+  },
 ];

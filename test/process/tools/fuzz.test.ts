@@ -14,6 +14,7 @@ test.each([
   ["imports", 2_000],
   ["requests", 500],
   ["app-commands", 1_000],
+  ["app-http", 1_000],
   ["app-json", 20_000],
   ["app-archives", 2_000],
   ["app-backups", 1_500],

@@ -85,6 +85,16 @@ test("each user has separate claims, and so have a node's own calls", async () =
   expect(results).toEqual([1, 2, 1, 3, 1, 2, 1]);
 });
 
+test("an erased result has the same code for every caller", async () => {
+  await using cluster = await TestCluster.start({ machines, expose, nodes: 1, eraseWithinDays: 4 });
+  await cluster.node(1).machines.till.pay(1, { claim: "a" });
+  await cluster.skip(2 * 86_400_000);
+  await cluster.pass(10_000);
+  for (const pay of listCallers(cluster)) {
+    await expect(pay(1, { claim: "a" })).rejects.toMatchObject({ code: "TSO_CLAIM_FORGOTTEN" });
+  }
+});
+
 const BAD_CLAIMS: readonly (readonly [claim: unknown, text: string])[] = [
   ["", "is 0 bytes long, but must be 1 to 256"],
   [`${"é".repeat(128)}a`, "is 257 bytes long, but must be 1 to 256"],

@@ -288,8 +288,8 @@ export const ALERTS: readonly Alert[] = [
       `or tsoracle_machine_consumer_retention_ratio >= ${CONSUMER_LIMITS.retentionUsed})`,
     summary: "Consumer {{ $labels.state_consumer }} in {{ $labels.job }} is failing or far behind",
     description:
-      "`tsoracle status` shows its error, its lag and any rebuild. Fix it before the feed drops " +
-      "the changes that it has not handled. If no node runs it any more, call `node.removeConsumer`.",
+      "`tsoracle status` shows its error, its lag and any rebuild. Fix it before the feed reaches " +
+      "its limit, at which the machine refuses commands. If no node runs it any more, call `node.removeConsumer`.",
   },
   {
     name: "TsoracleArchiveFails",

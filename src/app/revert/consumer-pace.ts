@@ -1,10 +1,11 @@
-/** Slows a revert down, so that its batches do not evict changes that a consumer still needs. */
-import { listCursors } from "../../machine/built-ins/cursors.ts";
-import { measureAfter } from "../../machine/feed.ts";
+/**
+ * Slows a revert down, so that its batches neither grow the feed towards its limit, nor make a
+ * consumer rebuild.
+ */
+import { listBacklogs } from "../../machine/backlog.ts";
 import { CONSUMER_LIMITS } from "../../server/rpc/machine-diagnosis.ts";
 import type { Pace } from "../calls/reads.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
-import { openStoredFeed } from "../replica/stored-feed.ts";
 import type { RepairParts } from "./repair.ts";
 
 /**
@@ -34,7 +35,7 @@ export class ConsumerPace {
 
   /** The size of the largest batch that is safe for a current consumer. */
   get batchBytes(): number {
-    const hasConsumers = listCursors(this.#machine.state.tables).length > 0;
+    const hasConsumers = listBacklogs(this.#machine.state.tables).length > 0;
     return hasConsumers ? SHARE.batch * this.#retentionBytes : Number.POSITIVE_INFINITY;
   }
 
@@ -55,11 +56,9 @@ export class ConsumerPace {
   }
 
   #listLagging(bytes: number): readonly Lagging[] {
-    const { rows } = openStoredFeed(this.#machine);
-    return listCursors(this.#machine.state.tables).flatMap(({ name, cursor }) => {
-      const fits = measureAfter(rows, cursor) + bytes <= SHARE.lag * this.#retentionBytes;
-      return fits ? [] : { name, position: cursor.position };
-    });
+    return listBacklogs(this.#machine.state.tables)
+      .filter((backlog) => backlog.bytes + bytes > SHARE.lag * this.#retentionBytes)
+      .map(({ name, cursor }) => ({ name, position: cursor.position }));
   }
 
   /**

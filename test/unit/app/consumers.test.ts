@@ -75,23 +75,19 @@ test("a lost cursor is announced, and stops the consumer until that very loss is
   await using cluster = await start();
   const node = cluster.node(1);
   const run = async (acceptLoss?: string) => {
-    const { seen, consumer } = record(node, { from: "now", acceptLoss });
+    const { seen, consumer } = record(node, { from: "start", acceptLoss });
     await cluster.pass(2_000);
     await consumer.close();
     return seen;
   };
-  await run();
-  await sell(node, 4, "x".repeat(10_000));
-  expect(problemsOf(node)).toMatch(/4 changes .* 6\d %/);
-  await sell(node, 4, "x".repeat(10_000));
+  await sell(node, 8, "x".repeat(10_000));
   expect(await run()).toEqual([]);
   const lost = statusOf(node)?.cursor;
   expect(problemsOf(node)).toContain(`acceptLoss: "${lost}"`);
+  expect(await run("000000000000001-00000000")).toEqual([]);
+  expect(statusOf(node)?.isLost).toBe(true);
   expect(await run(lost)).toEqual([3, 4, 5, 6, 7, 8]);
   expect(problemsOf(node)).toBe("");
-  await sell(node, 8, "x".repeat(10_000));
-  expect(await run(lost)).toEqual([]);
-  expect(statusOf(node)?.isLost).toBe(true);
 });
 
 test("a copy is rebuilt at first, after a loss and at a migration", async () => {
@@ -225,4 +221,13 @@ test("the frozen round and snapshot have formats that release 0.2.0 refuses", ()
   expect([...listConsumers(state.tables)]).toEqual([
     ["email", { cursor: "000000000000007-0000002a", error: undefined, claim: 5n }],
   ]);
+});
+
+test("the frozen row of a consumer with rebuild has a format that release 0.11.0 reads", () => {
+  const chunk = Buffer.from(fixture.rebuildingChunk, "hex");
+  const state = createState();
+  restoreChunk(state, chunk);
+  expect(Buffer.from([...encodeState(state)].at(-1) ?? [])).toEqual(chunk);
+  expect(chunk[1]).toBe(3);
+  expect(listConsumers(state.tables).get("search")).toMatchObject({ claim: 5n, canRebuild: true });
 });

@@ -82,7 +82,7 @@ export const MACHINE_SERIES: readonly Series[] = [
   ),
   consumerGauge(
     "tsoracle_machine_consumer_retention_ratio",
-    "Estimated share of the feed's retention that a consumer has not handled; its cursor is lost at 1.",
+    "Share of the feed's limit that a consumer has not handled; at 1, its machine refuses commands or it must rebuild.",
     ({ retentionUsed }) => retentionUsed,
   ),
   consumerGauge(

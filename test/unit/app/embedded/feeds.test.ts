@@ -58,9 +58,6 @@ test.each([
   if (isRegistered) register();
   await newer.close();
   await pods.pass(SHRINK_MS);
-  expect(pods.logged.filter(({ event }) => event === "feed-kept")).toEqual([
-    { event: "feed-kept", message: expect.stringContaining("consumer publisher") },
-  ]);
   if (!isRegistered) register();
   isDown = false;
   await pods.pass(2 * SHRINK_MS);

@@ -22,6 +22,7 @@ import {
   unlessWrongFormat,
 } from "../test/support/decoding.ts";
 import { HandWrittenLedger } from "../test/support/hand-written-ledger.ts";
+import { encodeCents, HandWrittenVouchers } from "../test/support/hand-written-vouchers.ts";
 import { at } from "../test/support/oracle/oracle-life.ts";
 import { main } from "./harness.ts";
 
@@ -39,13 +40,17 @@ const TAKE_OVER = commandCodec.encode({
   maxClockJumpMs: 0,
   limits: DEFAULT_LIMITS,
 });
-/** The entries from slot 1. The ledger accepts three, and refuses a free order and a retry. */
-const ENTRIES = [500, 50, 0, 500, 700].map((cents) =>
+/**
+ * The entries from slot 1, a payment without a number before each order. The ledger accepts three
+ * orders, and refuses a free one and a retry.
+ */
+const ENTRIES = [500, 50, 0, 500, 700].flatMap((cents) => [
+  frameCodec.encode([{ channel: "vouchers", command: encodeCents(cents) }]),
   frameCodec.encode([
     { channel: "oracle", command: takeBlocks({ key: "orders", count: 1 }) },
     { channel: "app", command: encodeUtf8(JSON.stringify({ id: `${cents}`, cents })) },
   ]),
-);
+]);
 const UNCHANGED = describeState(createNode());
 const MARKER = frameCodec.decode(encodeWitness([])).slice(0, 1);
 
@@ -83,7 +88,8 @@ function createNode(minimumCents = 1, unverifiedThrough = 0): Node {
   const oracle = new OracleMachine();
   oracle.apply(TAKE_OVER, at(leader));
   const app = Object.assign(new HandWrittenLedger(minimumCents), { unverifiedThrough });
-  const machine = envelope({ oracle, app });
+  const vouchers = Object.assign(new HandWrittenVouchers(minimumCents), { unverifiedThrough });
+  const machine = envelope({ oracle, app, vouchers });
   const verdicts = machine.recordVerdicts?.();
   invariant(verdicts !== undefined, "an envelope records verdicts");
   for (const [index, entry] of ENTRIES.entries()) {

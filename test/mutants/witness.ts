@@ -3,6 +3,8 @@ import type { Mutant } from "./mutant.ts";
 
 const TIMING = ["test/unit/envelope/witness/timing.test.ts"] as const;
 const ENTRY = ["test/unit/envelope/witness/entry.test.ts"] as const;
+const PROTECTION = ["test/sim/envelope/protection.test.ts"] as const;
+const CLOSING = ["test/unit/app/closing-witness.test.ts"] as const;
 
 const DRAIN = "src/paxos/turn/drain.ts";
 const TURN = "src/paxos/turn/turn.ts";
@@ -166,7 +168,7 @@ export const WITNESS_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: TURN,
-        find: "if (!witnesses.isFollowing && witnesses.isAwaited(this.appliedThrough)) return false;",
+        find: "if (this.isWitnessOutOfReach) return false;",
         replace: "",
       },
     ],
@@ -211,9 +213,9 @@ export const WITNESS_MUTANTS: readonly Mutant[] = [
     tests: TIMING,
   },
   {
-    name: "witness: a reused oracle causes only a warning",
+    name: "witness: a node continues with other numbers",
     breaks: ["witness"],
-    edits: [{ file: VERDICTS, find: "if (!hasUnverifiedPast) {", replace: "if (false) {" }],
+    edits: [{ file: VERDICTS, find: "own.numbers !== leaders.numbers", replace: "false" }],
     tests: ENTRY,
   },
   {
@@ -222,8 +224,8 @@ export const WITNESS_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: VERDICTS,
-        find: "slot > this.#findUnverifiedThrough(channels)",
-        replace: "this.#findUnverifiedThrough(channels) === 0",
+        find: "slot > Math.max(...channels.map(this.#readUnverifiedThrough))",
+        replace: "Math.max(...channels.map(this.#readUnverifiedThrough)) === 0",
       },
     ],
     tests: ENTRY,
@@ -239,5 +241,142 @@ export const WITNESS_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: ENTRY,
+  },
+  {
+    name: "witness: a plain entry is not compared",
+    breaks: ["witness"],
+    edits: [
+      {
+        file: VERDICTS,
+        find: "if (isPlain(own)) this.#comparePlain(own, leaders);",
+        replace: "if (isPlain(own)) void 0;",
+      },
+    ],
+    tests: ENTRY,
+  },
+  {
+    name: "witness: another result alone stops a node",
+    edits: [
+      { file: VERDICTS, find: "if (here.isRefused === there.isRefused) return;", replace: "" },
+    ],
+    tests: ENTRY,
+  },
+  {
+    name: "witness: a rule that moves into check stops a node",
+    edits: [
+      {
+        file: VERDICTS,
+        find: "here.resultHash === there.resultHash",
+        replace: "own.numbers === leaders.numbers",
+      },
+    ],
+    tests: ENTRY,
+  },
+  {
+    name: "witness: a drain does not wait for a plain entry in flight",
+    breaks: ["witness"],
+    edits: [
+      { file: VERDICTS, find: "if (!this.hasChecks) return false;", replace: "return false;" },
+    ],
+    tests: TIMING,
+  },
+  {
+    name: "witness: each witness of 0.11.0 causes a snapshot",
+    edits: [
+      {
+        file: VERDICTS,
+        find: "if (isPlain(own)) this.#omittedThrough",
+        replace: "if (false) this.#omittedThrough",
+      },
+    ],
+    tests: TIMING,
+  },
+  {
+    name: "witness: no snapshot covers the plain entries of 0.11.0",
+    breaks: ["witness"],
+    edits: [
+      {
+        file: VERDICTS,
+        find: "Math.max(this.unwitnessedThrough, this.#omittedThrough)",
+        replace: "this.unwitnessedThrough",
+      },
+    ],
+    tests: TIMING,
+  },
+  {
+    name: "witness: a fetch returns protected entries",
+    breaks: ["witness"],
+    edits: [
+      { file: "src/paxos/core/catchup.ts", find: " || isWithheld(replica, m.after)", replace: "" },
+    ],
+    tests: PROTECTION,
+  },
+  {
+    name: "witness: a sync has protected entries",
+    breaks: ["witness"],
+    edits: [
+      {
+        file: "src/paxos/core/withholding.ts",
+        find: " && !isWithheld(replica, after)",
+        replace: "",
+      },
+    ],
+    tests: PROTECTION,
+  },
+  {
+    name: "witness: a restart forgets that a snapshot protects",
+    breaks: ["witness"],
+    edits: [
+      {
+        file: TURN,
+        find: "if (snapshot !== undefined) this.#protectRestored(snapshot);",
+        replace: "",
+      },
+    ],
+    tests: PROTECTION,
+  },
+  {
+    name: "witness: every snapshot withholds its entries",
+    edits: [
+      {
+        file: "src/paxos/core/withholding.ts",
+        find: "after < snapshots.protectedThrough && ",
+        replace: "snapshots.protectedThrough > 0 && ",
+      },
+    ],
+    tests: PROTECTION,
+  },
+  {
+    name: "witness: the closing snapshot waits for an election",
+    edits: [
+      {
+        file: "src/app/node/life-cycle.ts",
+        find: "needsLeader: true",
+        replace: "needsLeader: false",
+      },
+    ],
+    tests: CLOSING,
+  },
+  {
+    name: "witness: a long election timeout extends close()",
+    edits: [
+      {
+        file: "src/app/node/life-cycle.ts",
+        find: "() => log.abandonDrain()",
+        replace: "() => undefined",
+      },
+    ],
+    tests: CLOSING,
+  },
+  {
+    name: "witness: a fault during close() is ignored",
+    edits: [
+      {
+        file: "src/paxos/node/lifecycle.ts",
+        find: "onFault: (fault) => this.#fail(fault)",
+        replace: "onFault: (fault) => this.#onStartFault(fault)",
+      },
+    ],
+    tests: TIMING,
   },
 ];

@@ -14,6 +14,7 @@ import type {
 } from "./model/messages.ts";
 import type { Follower } from "./role-state.ts";
 import type { ReplicaState } from "./state.ts";
+import { canSendFromMemory } from "./withholding.ts";
 
 /**
  * W2. Runs at the end of every step. An acknowledgement can be sent while writes are in flight. A
@@ -125,7 +126,7 @@ function inlineTail(
   if (order < 0 || (order === 0 && state.last <= prepare.last)) return undefined;
   const sameLog = order === 0 && log.agrees(prepare.last, prepare.lastOrigin);
   const after = sameLog ? prepare.last : prepare.decidedThrough;
-  if (after >= state.last || after + 1 < log.cachedFrom) return undefined;
+  if (after >= state.last || !canSendFromMemory(replica, after)) return undefined;
   if (log.bytesBetween(after, state.last) > options.promiseInlineBytes) return undefined;
   mark("promise-inline-tail");
   return { after, entries: log.slice(after, state.last, Number.MAX_SAFE_INTEGER) };

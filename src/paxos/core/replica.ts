@@ -58,6 +58,7 @@ import { knownLeaderBallot } from "./roles.ts";
 import { onSnapshotFailed, onSnapshotLost, onSnapshotMade, onSnapshotPulled } from "./snapshots.ts";
 import { ReplicaState } from "./state.ts";
 import { onTimeoutNow, onTransfer, onTransferRefused } from "./transfer.ts";
+import { onSnapshotProtects } from "./withholding.ts";
 
 /** A read-only view of a replica, for tests and status reports. */
 export interface ReplicaView {
@@ -240,6 +241,8 @@ function onInput(replica: ReplicaState, input: Input): void {
       return onSnapshotFailed(replica, input);
     case "snapshot-lost":
       return onSnapshotLost(replica, input);
+    case "snapshot-protects":
+      return onSnapshotProtects(replica, input.through);
     case "snapshot-served":
       replica.snapshots.servedFrom = input.from;
       return;

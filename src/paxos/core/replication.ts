@@ -14,6 +14,7 @@ import { extendForLinks } from "./pace.ts";
 import type { Candidate, Leader, Peer } from "./role-state.ts";
 import { becomeFollower } from "./roles.ts";
 import type { ReplicaState } from "./state.ts";
+import { canSendFromMemory } from "./withholding.ts";
 
 /** Larger batches save nothing more, so they are sent without waiting for the tick (A7). */
 const DEFERRED_MAX = { entries: 64, bytes: 256 * 1024 };
@@ -90,7 +91,7 @@ export function syncPeer(replica: ReplicaState, role: Leader, peer: Peer, info: 
   const tooLong =
     decidedBytes > options.maxAcceptBytes ||
     (decidedBytes > 0 && log.bytesBetween(base, needed) > options.maxSyncBytes);
-  if (base + 1 < log.cachedFrom || tooLong) {
+  if (!canSendFromMemory(replica, base) || tooLong) {
     switchToCatchup(replica, role, peer);
     return true;
   }
@@ -285,7 +286,7 @@ function noteSent(peer: Peer, entries: readonly Entry[], tick: number): void {
 export function noteAcknowledged(replica: ReplicaState, peer: Peer, through: Slot): void {
   if (through < peer.match || peer.state === "unpromised") return;
   // The peer is still too far behind to be served from memory.
-  if (peer.state === "catchup" && through + 1 < replica.log.cachedFrom) return;
+  if (peer.state === "catchup" && !canSendFromMemory(replica, through)) return;
   if (through > peer.match || peer.state !== "streaming") {
     peer.progressAt = replica.now;
     peer.isResending = false;

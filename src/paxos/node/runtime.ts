@@ -282,7 +282,7 @@ export class Runtime {
   }
 
   /**
-   * Refuses further proposals, and keeps running turns until every compound entry has a witness
+   * Refuses further proposals, and keeps running turns until every verdict has a witness
    * (`drain.ts`). It runs no turn itself, because a state machine may call `close()` during one.
    * @returns undefined if there is nothing to wait for.
    */

@@ -1,6 +1,7 @@
 /**
  * Logs with witnesses in their first format: `application` of a single node, and `follower` of one
  * of three. Each has the orders a, free (refused), small, a again, and b, and was then closed.
+ * `plain` is a single node with payments of 500, 0 (refused) and 50 cents, the order a, and 700 cents.
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -10,7 +11,9 @@ import { startNode } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/lib/base/logger.ts";
 import { unpack } from "../../support/disk/unpack.ts";
 import { HandWrittenLedger, proposeOrder } from "../../support/hand-written-ledger.ts";
+import { encodeCents, HandWrittenVouchers } from "../../support/hand-written-vouchers.ts";
 import { runInProcess } from "../../support/in-process.ts";
+import { locateModule, unpackReleasedBuild } from "../../support/processes/released-build.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 import { until } from "../../support/until.ts";
 
@@ -66,7 +69,44 @@ test("a log of 0.10.0, with the same orders and no witnesses, opens with every i
   await expectWhole(join(root, "application"));
 });
 
-function unpackLog(name: "application" | "follower"): string {
+test.each([
+  { name: "tightened", minimumCents: 100, error: "vouchers refuses entry 9," },
+  { name: "relaxed", minimumCents: 0, error: "vouchers accepts entry 8," },
+])("a $name rule for a command without a number is refused", async ({ minimumCents, error }) => {
+  const directory = unpackLog("plain");
+  await expect(pay(startNode, directory, { minimumCents })).rejects.toThrow(error);
+  expect(await pay(startNode, directory, {})).toBe(1_251);
+});
+
+test("the previous release ignores the verdicts on such commands, and compares the others", async () => {
+  const command = unpackReleasedBuild(processes.directory());
+  const released: { startNode: typeof startNode } = await import(
+    locateModule(command, "app/index.js")
+  );
+  const directory = unpackLog("plain");
+  await expect(pay(released.startNode, directory, { minimumOrderCents: 100 })).rejects.toThrow(
+    "books refuses entry 10,",
+  );
+  expect(await pay(released.startNode, directory, {})).toBe(1_251);
+  expect(await pay(startNode, directory, {})).toBe(1_252);
+});
+
+/** Starts a node, pays one cent, and returns the total of all payments. */
+async function pay(
+  start: typeof startNode,
+  directory: string,
+  { minimumCents = 1, minimumOrderCents = 1 },
+): Promise<number> {
+  const vouchers = new HandWrittenVouchers(minimumCents);
+  const machines = { books: new HandWrittenLedger(minimumOrderCents), vouchers };
+  await using node = await start({ directory, machines, logger: silentLogger });
+  await Promise.race([node.done, node.oracle.getTs().catch(() => node.done)]);
+  await node.machines.vouchers.propose(encodeCents(1));
+  expect(node.status().problems).toEqual([]);
+  return vouchers.spentCents;
+}
+
+function unpackLog(name: "application" | "follower" | "plain"): string {
   const root = processes.directory();
   unpack(locate(`fixtures/released/witness-1/${name}.tar.gz`), root);
   return join(root, name);

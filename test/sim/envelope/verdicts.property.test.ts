@@ -18,7 +18,10 @@ const REQUIRED = [
     ["healthy", "install", "close under load", "transfer under load", "stop: three nodes"],
   ],
   [RUNS, ["stop: tightened", "stop: relaxed", "stop: missing", "stop: faulty snapshot"]],
-  [1_000, ["stop: reused instance", "stop: one node", "stop: the leader differs", "warning"]],
+  [
+    1_000,
+    ["stop: reused instance", "stop: one node", "stop: the leader differs", "stop: other numbers"],
+  ],
 ] as const;
 const counts = new Map<string, number>();
 

@@ -100,6 +100,8 @@ export type Input =
    * (rule S4).
    */
   | { readonly type: "snapshot-served"; readonly from: Slot | undefined }
+  /** The snapshot at this slot includes an entry that a peer might decide differently (rule S6). */
+  | { readonly type: "snapshot-protects"; readonly through: Slot }
   /** The free space of the disk has crossed a limit (rule F6). */
   | { readonly type: "disk-room"; readonly room: DiskRoom };
 

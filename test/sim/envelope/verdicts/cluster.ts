@@ -35,18 +35,23 @@ export type Answer =
   | { readonly type: "invoice"; readonly number: number }
   | { readonly type: "invalid" | "retry" };
 
+type Settings = Pick<Case, "nodes" | "delayMaxMs" | "snapshotEntries"> & {
+  /** By default, a peer that is behind must fetch its entries. */
+  readonly cacheBytes?: number;
+};
+
 export class Cluster {
   readonly world: NodeWorld;
   readonly history = new History();
   readonly stops: Stop[] = [];
   /** The number of orders that have been proposed and not yet answered. */
   inFlight = 0;
-  readonly #drawn: Case;
+  readonly #drawn: Settings;
   /** The latest start of each node. */
   readonly #members = new Map<number, Member>();
   readonly #cutOff = new Set<number>();
 
-  constructor(drawn: Case) {
+  constructor(drawn: Settings) {
     this.#drawn = drawn;
     this.world = new NodeWorld(drawn.nodes, drawn.delayMaxMs);
   }
@@ -65,6 +70,7 @@ export class Cluster {
     return new Promise((resolve) => this.world.timers.after(ms, resolve));
   }
 
+  /** A node that is not a founder joins the cluster. */
   async start(id: number, release: Release, reused?: Ledger): Promise<void> {
     const life = new Life(id, release);
     this.history.lives.push(life);
@@ -72,8 +78,12 @@ export class Cluster {
     const machine = envelope({ oracle: new OracleMachine(), ledger });
     this.#recordDecisions(machine, life);
     const init = !this.#members.has(id);
-    const core = { snapshotEntries: this.#drawn.snapshotEntries, cacheBytes: 0 };
-    const { node, storage } = await this.world.start(id, { machine, core, init });
+    const { nodes, snapshotEntries, cacheBytes = 0 } = this.#drawn;
+    const core = { snapshotEntries, cacheBytes };
+    const join = { through: this.world.ids.map(addressOf), address: addressOf(id) };
+    const { node, storage } = await (id <= nodes
+      ? this.world.start(id, { machine, core, init })
+      : this.world.join(id, { machine, core, join }));
     const log = channel(node, "ledger");
     const member: Member = { life, node, storage, ledger, log, phase: "running" };
     this.#members.set(id, member);

@@ -84,7 +84,7 @@ class Run {
     const limit = history.findLimit();
     if (limit === undefined) return this.#checkNumbers();
     this.reached.add("exempt").add(`exempt: ${limit}`);
-    this.#checkWarnings();
+    this.#checkLastNumber();
   }
 
   async end(): Promise<void> {
@@ -106,6 +106,7 @@ class Run {
     const own = life.decisions.get(slot)?.number;
     expect(own, `it agrees with the answer, but ${description}`).not.toBe(answer?.number);
     this.reached.add(`stop: ${this.#drawn.difference}`);
+    if (own !== undefined && answer?.number !== undefined) this.reached.add("stop: other numbers");
     this.reached.add(`stop: ${this.#drawn.nodes === 1 ? "one node" : "three nodes"}`);
     if (leader?.release.rule !== "original") this.reached.add("stop: the leader differs");
   }
@@ -127,11 +128,12 @@ class Run {
     }
   }
 
-  /** Even within the limits, a node that numbers a new invoice differently says so. */
-  #checkWarnings(): void {
+  /** Even within the limits, only `unverifiedThrough` lets a node run with other numbers. */
+  #checkLastNumber(): void {
     const last = this.#receipts.at(-1);
     for (const { life, node, ledger } of this.#cluster.members) {
       if (last === undefined || ledger.invoices.get(last.id)?.number === last.number) continue;
+      expect(life.release.unverifiedThrough, `node ${life.id} has other numbers`).toBeDefined();
       expect(node.status().problems, `the problems of node ${life.id}`).not.toEqual([]);
       this.reached.add("warning");
     }

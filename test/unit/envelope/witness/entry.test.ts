@@ -9,6 +9,7 @@ import {
   decodeWitness,
   encodeWitness,
   hashNumbers,
+  hashPlain,
   type Verdict,
 } from "../../../../src/envelope/witness.ts";
 import { encodeUtf8 } from "../../../../src/lib/base/encoding/bytes.ts";
@@ -44,7 +45,7 @@ property(
   }),
 );
 
-test("the bytes of a witness, and its hash of numbers, never change", () => {
+test("the bytes of a witness, and its hashes, never change", () => {
   const verdicts: Verdict[] = [
     { type: "accepted", slot: 7, numbers: 0x0102_0304 },
     { type: "refused", slot: 300, part: 1 },
@@ -55,6 +56,8 @@ test("the bytes of a witness, and its hash of numbers, never change", () => {
   const channels = ["oracle", "stock", "oracle", "ledger"];
   // This is the published FNV-1a hash of "foobar".
   expect(hashNumbers(channels, ["foo", "x", "bar", "y"].map(encodeUtf8))).toBe(0xbf9c_f968);
+  expect(hashPlain(false, encodeUtf8("foobar"))).toBe(0x7f39_f2d0);
+  expect(hashPlain(true, encodeUtf8("foobar"))).toBe(0x7f39_f2d1);
 });
 
 describe("an envelope", () => {
@@ -92,7 +95,7 @@ describe("an envelope", () => {
     ]);
   });
 
-  test("stops at other numbers if it has compared every earlier entry, as with a reused oracle", () => {
+  test("stops at other numbers from a reused oracle", () => {
     const oracle = new TallyMachine();
     const witness = createNode({ oracle }).witnessOf(ORDER);
     expect(() => createNode({ oracle }).apply(ORDER, witness)).toThrow(
@@ -100,7 +103,7 @@ describe("an envelope", () => {
     );
   });
 
-  test("only warns of other numbers after an entry without a witness, or after a snapshot", () => {
+  test("stops at other numbers after an entry without a witness, or after a snapshot", () => {
     const leader = createNode();
     leader.apply(ORDER);
     leader.verdicts.abandonThrough(1);
@@ -109,14 +112,71 @@ describe("an envelope", () => {
     ledger.check = (_command, at?: { slot: number }) =>
       at?.slot === 1 ? new Uint8Array() : undefined;
     const replaying = createNode({ ledger });
-    replaying.apply(ORDER, ORDER, witness);
+    replaying.apply(ORDER, ORDER);
     const restored = createNode();
     restored.whole.stage().discard();
-    restored.apply([part("ledger", "b1")], ORDER, witness);
-    for (const { whole, verdicts } of [replaying, restored]) {
-      expect(whole.skippedEntryWarning).toContain("ledger received other numbers for entry 2 ");
-      expect(verdicts.agreedThrough).toBe(0);
+    restored.apply([part("ledger", "b1")], ORDER);
+    for (const node of [replaying, restored]) {
+      expect(() => node.apply(witness)).toThrow(
+        /ledger received other numbers for entry 2 .* replace this node/,
+      );
     }
+  });
+
+  test("excuses other numbers only up to unverifiedThrough", () => {
+    const oracle = new TallyMachine();
+    const leader = createNode({ oracle });
+    const witnesses = [leader.witnessOf(ORDER), leader.witnessOf(ORDER)];
+    const ledger = Object.assign(new TallyMachine(), { unverifiedThrough: 1 });
+    const node = createNode({ oracle, ledger });
+    node.apply(ORDER, witnesses[0] ?? []);
+    expect(node.whole.skippedEntryWarning).toMatch(
+      /other numbers for entry 1 .* unverifiedThrough/,
+    );
+    expect(() => node.apply(ORDER, witnesses[1] ?? [])).toThrow("other numbers for entry 3 ");
+  });
+
+  describe("compares a plain entry", () => {
+    const PAYMENT = [part("ledger", "pay")];
+    const createRelease = (verdict: "accepts" | "refuses" | "throws" | "none", result: string) => {
+      const check = () => {
+        if (verdict === "throws") throw new TypeError("unknown command");
+        return verdict === "refuses" ? encodeUtf8(result) : undefined;
+      };
+      const methods = {
+        check: verdict === "none" ? undefined : check,
+        apply: () => encodeUtf8(result),
+      };
+      return createNode({ ledger: Object.assign(new TallyMachine(), methods) });
+    };
+
+    test("and stops if both its verdict and its result differ", () => {
+      const accepted = createRelease("accepts", "paid").witnessOf(PAYMENT);
+      const refused = createRelease("refuses", "no").witnessOf(PAYMENT);
+      expect(() => createRelease("refuses", "no").apply(PAYMENT, accepted)).toThrow(
+        /^TSO_WRONG_FORMAT: ledger refuses entry 1, .* its state would change/,
+      );
+      expect(() => createRelease("accepts", "paid").apply(PAYMENT, refused)).toThrow(
+        "ledger accepts entry 1, ",
+      );
+    });
+
+    test.each([
+      ["a reworded refusal", "refuses", "no", "refuses", "too small"],
+      ["an added field", "accepts", "paid", "accepts", "paid in EUR"],
+      ["a rule that moves into check", "accepts", "no", "refuses", "no"],
+      ["a rule that moves into apply", "refuses", "no", "accepts", "no"],
+      ["a check that knows only commands with a number", "accepts", "paid", "throws", "done"],
+      ["a release without check", "refuses", "no", "none", "too small"],
+    ] as const)("and continues after %s", (_, verdict, result, laterVerdict, laterResult) => {
+      const witness = createRelease(verdict, result).witnessOf(PAYMENT);
+      const node = createRelease(laterVerdict, laterResult);
+      const results = [encodeUtf8(laterResult)];
+      expect(node.apply(PAYMENT)).toEqual({ type: "applied", results });
+      node.apply(witness);
+      expect(node.whole.skippedEntryWarning).toBeUndefined();
+      expect(node.verdicts.oldestUnconfirmed).toBeUndefined();
+    });
   });
 
   test("continues with a warning up to unverifiedThrough, and stops at a later entry", () => {

@@ -23,20 +23,24 @@ export interface SnapshotParts {
   readonly isStopping: () => boolean;
 }
 
+interface SnapshotLimits {
+  readonly deadlineMs: number;
+  readonly signal?: AbortSignal | undefined;
+  /** Whether to give up if the snapshot lacks a witness, instead of waiting for an election. */
+  readonly needsLeader?: boolean;
+}
+
 const POLL_MS = 10;
 /** Small reads keep the work between two turns of the event loop short. */
 const READ_BYTES = 256 * 1024;
 
 /**
  * Only the log captures the state, because a state machine may have just one view open at a time.
- * @throws OracleError TSO_CLOSED, TSO_DEADLINE or TSO_STORAGE
+ * @throws OracleError TSO_CLOSED, TSO_DEADLINE, TSO_NO_LEADER or TSO_STORAGE
  */
 export async function takeSnapshot(
   { storage, timers, turn, store, isStopping }: SnapshotParts,
-  {
-    deadlineMs,
-    signal,
-  }: { readonly deadlineMs: number; readonly signal?: AbortSignal | undefined },
+  { deadlineMs, signal, needsLeader = false }: SnapshotLimits,
 ): Promise<FreshSnapshot> {
   const through = turn.appliedThrough;
   const { failed } = store.counts;
@@ -52,6 +56,9 @@ export async function takeSnapshot(
     }
     if (store.counts.failed > failed) {
       throw new OracleError("TSO_STORAGE", `no snapshot was taken: ${store.problems.join("; ")}`);
+    }
+    if (needsLeader && turn.isWitnessOutOfReach) {
+      throw new OracleError("TSO_NO_LEADER", "no leader can witness the snapshot's last entries");
     }
     if (timers.now() >= endsAt) {
       throw new OracleError("TSO_DEADLINE", `no snapshot was taken within ${deadlineMs} ms`);

@@ -9,6 +9,7 @@ import { EXIT, ExitError } from "../src/lib/base/exit-codes.ts";
 import { entryCodec } from "../src/machine/entries.ts";
 import { encodeState, restoreChunk } from "../src/machine/snapshot.ts";
 import { createState } from "../src/machine/state.ts";
+import { SEQUENCES_TABLE } from "../src/machine/tables/catalog.ts";
 import { OracleTables } from "../src/oracle/rules/state.ts";
 import { ALONE } from "../src/paxos/forming/member-list.ts";
 import { encodeBackup, type StateFile, StateFileReader } from "../src/recovery/backup-file.ts";
@@ -37,10 +38,11 @@ const upgraded = new AppReplica();
 for (const entry of [UPGRADE, toEntry(createBatch(100, INPUTS.slice(0, 1)))]) {
   upgraded.apply(entryCodec.encode(entry));
 }
-// One round is applied, and the next one lacks its last part.
-const round = upgraded.run(createBatch(200, INPUTS.slice(-1)));
+// One round is applied, which also reserves sequences, and the next one lacks its last part.
+const round = upgraded.run(createBatch(200, INPUTS.slice(-2)));
 for (const part of [...toParts(round), ...toParts(round, 2, 1).slice(0, 1)]) upgraded.apply(part);
 const CHUNKS = [...encodeState(upgraded.machine.state)];
+ok(upgraded.machine.state.tables.has(SEQUENCES_TABLE), "the corpus has a reserved sequence");
 const files = await Promise.all(
   [new AppReplica(), upgraded].map((replica) => toFile(replica.snapshot())),
 );

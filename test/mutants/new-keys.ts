@@ -1,12 +1,53 @@
-/** Deliberate bugs in the rule for new sequence keys. */
-import type { Mutant } from "./mutant.ts";
+/** Deliberate bugs in the rules for new and reserved sequence keys. */
+import type { Edit, Mutant } from "./mutant.ts";
 
 const SERVER = ["test/unit/server/new-keys.property.test.ts"] as const;
 const APP = ["test/unit/app/new-keys.test.ts"] as const;
 const CLIENT = ["test/unit/client/placeholder-keys.test.ts"] as const;
 const RULE = "src/oracle/rules/new-keys.ts";
 
+const RESERVING = ["test/unit/app/reservations.test.ts"] as const;
+const RESERVATIONS = "src/app/replica/reservations.ts";
+const KEY_RULES = "src/server/requests/key-rules.ts";
+
+const RESERVATION_BUGS: Readonly<Record<string, Edit>> = {
+  "the state forgets a command's key": {
+    file: "src/machine/apply.ts",
+    find: "reserved.set(key, RESERVED);",
+    replace: ";",
+  },
+  "a host's log has none": {
+    file: "src/app/embedded/start.ts",
+    find: "logStatus, reservers }",
+    replace: "logStatus }",
+  },
+  "a command in flight has none": { file: RESERVATIONS, find: "expected.add(key);", replace: ";" },
+  "a waiting request follows the first command": {
+    file: RESERVATIONS,
+    find: "this.#onReserve?.();",
+    replace: ";",
+  },
+  "a failed command has one": {
+    file: RESERVATIONS,
+    find: 'if (result.type === "failed") continue;',
+    replace: "",
+  },
+  "the first claim of a cluster follows the first command": {
+    file: "src/server/rpc/claim-seq.ts",
+    find: "keyRules.hasReservers && !claims.hasSettings",
+    replace: "false",
+  },
+  "a stored claim is refused": {
+    file: KEY_RULES,
+    find: "claim !== undefined &&",
+    replace: "false &&",
+  },
+};
+
 export const NEW_KEY_MUTANTS: readonly Mutant[] = [
+  ...Object.entries(RESERVATION_BUGS).map(
+    ([name, edit]): Mutant => ({ name: `reservations: ${name}`, edits: [edit], tests: RESERVING }),
+  ),
   {
     name: "new keys: a key with an invisible character is created",
     breaks: ["sequences"],
@@ -32,13 +73,13 @@ export const NEW_KEY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "new keys: a refusal overtakes the requests that wait for their batch",
-    edits: [{ file: "src/server/requests/new-keys.ts", find: "    flush();\n", replace: "" }],
+    edits: [{ file: KEY_RULES, find: "    flush();\n", replace: "" }],
     tests: SERVER,
   },
   {
     name: "new keys: a refusal names a key that the user may not read",
     breaks: ["rights"],
-    edits: [{ file: "src/server/requests/new-keys.ts", find: "(isHidden ?", replace: "(false ?" }],
+    edits: [{ file: KEY_RULES, find: "(isHidden ?", replace: "(false ?" }],
     tests: SERVER,
   },
   {

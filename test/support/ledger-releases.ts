@@ -40,10 +40,16 @@ export function createReleases<Result extends bigint | readonly unknown[]>(
     return result;
   };
 
-  const v1 = defineMachine({ state, commands: { issue } });
+  const sharedSequences = ["records"];
+  const v1 = defineMachine({ state, sharedSequences, commands: { issue } });
   /** Adds a command, which needs no new version. */
-  const v1b = defineMachine({ state, commands: { issue, reissue: issue } });
-  const v2Parts = { version: 2, state: state2, commands: { issue: issue2, reissue: issue2 } };
+  const v1b = defineMachine({ state, sharedSequences, commands: { issue, reissue: issue } });
+  const v2Parts = {
+    version: 2,
+    state: state2,
+    sharedSequences,
+    commands: { issue: issue2, reissue: issue2 },
+  };
   const v2 = defineMachine({
     ...v2Parts,
     previous: v1b,

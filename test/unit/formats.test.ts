@@ -25,6 +25,7 @@ import { EMPTY_ROUND, roundCodec } from "../../src/machine/round.ts";
 import type { CallResult } from "../../src/machine/sessions/call-sessions.ts";
 import { encodeState, restoreChunk } from "../../src/machine/snapshot.ts";
 import { createState, type MachineState, openRows } from "../../src/machine/state.ts";
+import { SEQUENCES_TABLE } from "../../src/machine/tables/catalog.ts";
 import { toIndexSpec } from "../../src/machine/tables/index-view.ts";
 import { toStoredRow } from "../../src/machine/tables/rows.ts";
 import { decodeWrites, type Write, WriteSet } from "../../src/machine/tables/writes.ts";
@@ -249,6 +250,13 @@ function chunksOfDerivedRows(): Uint8Array[] {
   const row = toStoredRow(encodeValue("a row", { é: "é", due: new Date(MS), isPaid: true }));
   const writes = encodeWrites([{ table: "invoices", key: ["é", 1n], row }]);
   for (const nowMs of [7, 8]) applyCommand(state, { ...call, nowMs, writes });
+  state.tables.delete(SEQUENCES_TABLE);
+  return [...encodeState(state)];
+}
+
+function chunksOfReservation(): Uint8Array[] {
+  const state = createState();
+  applyCommand(state, { ...call, nowMs: 7, writes: new Uint8Array() });
   return [...encodeState(state)];
 }
 
@@ -342,6 +350,11 @@ const FORMATS: Readonly<Record<string, Rows>> = {
       { "snapshot with an index and a feed": chunksOfDerivedRows() },
     ),
   },
+  reservations: rows(
+    (chunks: readonly Uint8Array[]) => encodeValue("chunks", chunks),
+    (frozen) => [...encodeState(restoreMachine(frozen))],
+    { "snapshot with a reserved sequence": chunksOfReservation() },
+  ),
   losses: codecRows(messageCodec, {
     "lost high water": { type: "lost-high-water", highWater: MS },
   }),

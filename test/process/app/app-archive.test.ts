@@ -29,6 +29,7 @@ const feed = { retentionBytes: 2_000 };
 const ledger = defineMachine({
   state: { invoices: table<string, bigint>() },
   feed,
+  sharedSequences: ["invoices"],
   commands: {
     issue({ invoices }, order: string, tx) {
       const number = invoices.get(order) ?? tx.nextNumber("invoices", { first: 1n });

@@ -372,7 +372,8 @@ property(
       const declared = listRunning().map((each) => findMachine(each).activeDefinition);
       const ids = new Set(declared.flatMap(({ indexes }) => indexes.map(({ id }) => id)));
       const retention = Math.max(...declared.map(({ feed }) => feed?.retentionBytes ?? 0));
-      expect(new Set(tables.keys()), "exactly what the members declare is stored").toEqual(
+      const names = [...tables.keys()].filter((name) => name !== "#sequences");
+      expect(new Set(names), "exactly what the members declare is stored").toEqual(
         new Set([...Object.keys(state), ...ids, ...(retention > 0 ? ["#changes"] : [])]),
       );
       expect(catalog.feed?.retentionBytes ?? 0).toBe(retention);

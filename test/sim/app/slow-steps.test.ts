@@ -6,6 +6,7 @@ import { TestCluster } from "../../../src/testing/index.ts";
 
 const shop = defineMachine({
   state: { rows: table<number, bigint>() },
+  sharedSequences: ["receipts"],
   commands: {
     buy: ({ rows }, id: number, tx) => void rows.set(id, tx.nextNumber("receipts")),
     measure: (_, input: Uint8Array) => input.length,

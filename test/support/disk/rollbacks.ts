@@ -10,6 +10,7 @@ import { ARCHIVE } from "./archives.ts";
 const books = defineMachine({
   state: { rows: table<number, string>() },
   feed: { retentionBytes: 4_000 },
+  sharedSequences: ["*"],
   commands: {
     issue: (_, key: string, tx) => tx.nextNumber(key, { first: 1n }),
     issueEach(_, keys: string[], tx) {

@@ -9,6 +9,7 @@ import { TallyMachine } from "../../support/paxos/tally-machine.ts";
 
 const box = defineMachine({
   state: {},
+  sharedSequences: ["*"],
   commands: { take: (_, key: string, tx) => tx.nextNumber(key, { first: 1n }) },
 });
 

@@ -17,6 +17,7 @@ test("mixed commands leave the same snapshots in every release, whether or not t
     for (let index = 0; index < 1_000; index++) {
       applyCommand(state, createCommand(index));
       if (index % 50 !== 49) continue;
+      state.tables.delete("#sequences");
       for (const chunk of encodeState(state)) hash.update(chunk);
     }
   }

@@ -43,6 +43,7 @@ const ignore = () => undefined;
 
 /** Each row names the previous order, so that a mixture of two histories can be detected. */
 const ledger = defineMachine({
+  sharedSequences: ["*"],
   state: { rows: table<string, { order: string; after: string }>(), last: table<number, string>() },
   commands: {
     issue({ rows, last }, { order, key }: { order: string; key: string }, tx) {

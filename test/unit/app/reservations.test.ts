@@ -4,6 +4,7 @@ import { describe, expect, test } from "vitest";
 import { defineMachine, table } from "../../../src/app/index.ts";
 import type { OracleClient } from "../../../src/client/index.ts";
 import type { ClaimSeqRequest } from "../../../src/lib/gen/tsoracle/node/v1/node.ts";
+import { ANONYMOUS_CALLER } from "../../../src/lib/grpc/core/service.ts";
 import { Status } from "../../../src/lib/grpc/core/status.ts";
 import { UNRESTRICTED } from "../../../src/server/access/user.ts";
 import type { Serving } from "../../../src/server/requests/serving.ts";
@@ -38,7 +39,11 @@ const blocks = [{ key: "tickets", count: 1 }];
 
 async function claimSeq(serving: Serving, fields: Partial<ClaimSeqRequest["requests"][number]>) {
   const request = { blocks, claim: "", sinceMs: undefined, session: undefined, ...fields };
-  const admitted = { user: UNRESTRICTED, caller: {}, deny: () => expect.unreachable() };
+  const admitted = {
+    user: UNRESTRICTED,
+    caller: ANONYMOUS_CALLER,
+    deny: () => expect.unreachable(),
+  };
   const answer = await answerClaimSeq(serving, { requests: [request] }, admitted);
   return answer.ok ? answer.value.answers[0] : expect.unreachable(answer.failure.details);
 }

@@ -70,7 +70,7 @@ test("a consumer that the leader has not registered is reported", async () => {
   expect(listProblems()).toEqual([]);
 });
 
-test("a consumer beyond the retention stops, and is advised only what the application has", async () => {
+test("a consumer that begins beyond the retention stops, and is advised only what the application has", async () => {
   using pods = new Pods();
   const short = defineMachine({ ...LEDGER, feed: { retentionBytes: 1_024 } });
   const { machines, consume, listProblems } = await pods.start({ short });
@@ -82,7 +82,6 @@ test("a consumer beyond the retention stops, and is advised only what the applic
   expect(listProblems().join()).toContain("rebuild");
   expect(listProblems().join()).not.toMatch(/node\.\w|startNode|status\(\)/);
   await stopped.close();
-  expect(listProblems()).toEqual([]);
   consume("short", "out", () => undefined, {
     async rebuild(scan) {
       for await (const [key] of scan.entries("invoices")) keys.push(key);
@@ -90,4 +89,5 @@ test("a consumer beyond the retention stops, and is advised only what the applic
   });
   await pods.pass(1_000);
   expect(keys).toEqual(countTo(100));
+  expect(listProblems()).toEqual([]);
 });

@@ -263,7 +263,11 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     name: "verdicts: a witness is not compared",
     breaks: ["witness"],
     edits: [
-      { file: "src/envelope/verdicts.ts", find: "this.#compareOne(own, leaders);", replace: "" },
+      {
+        file: "src/envelope/verdicts.ts",
+        find: "else this.#compareCompound(own, leaders);",
+        replace: "",
+      },
     ],
     tests: VERDICTS,
   },

@@ -10,8 +10,16 @@ export const FAILURE_CODES = [
   "TSO_LIMIT_REACHED",
 ] as const;
 
-/** The codes that a stored result can have. Only a client session is refused for lack of room. */
-const STORED_CODES = [...FAILURE_CODES, "TSO_OVERLOADED"] as const;
+/**
+ * The codes that a stored result can have, which are stored by their index. Only a client session
+ * is refused for lack of room.
+ */
+const STORED_CODES = [
+  ...FAILURE_CODES,
+  "TSO_OVERLOADED",
+  "TSO_CLAIM_DIFFERS",
+  "TSO_CLAIM_FORGOTTEN",
+] as const;
 
 export interface Failure {
   readonly type: "failed";
@@ -94,6 +102,12 @@ export function dropResults(session: CallSession, waitingFrom: number): void {
   }
   // A new map keeps its table out of the old generation, as in `TransientMap`.
   if (results.size === 0) session.results = new Map();
+}
+
+/** Whether a result refuses the repeat of a claim. Only the formats of claims have these codes. */
+export function isClaimFailure(result: CallResult): boolean {
+  if (result.type === "returned") return false;
+  return result.code === "TSO_CLAIM_DIFFERS" || result.code === "TSO_CLAIM_FORGOTTEN";
 }
 
 export function sizeOfResult(result: CallResult): number {

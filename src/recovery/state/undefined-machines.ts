@@ -8,7 +8,7 @@ import { entryCodec, type InputEntry } from "../../machine/entries.ts";
 import { restoreBookkeeping, restoreChunk } from "../../machine/snapshot.ts";
 import { createState, type MachineState } from "../../machine/state.ts";
 import { StoredMachine } from "../../machine/stored-machine.ts";
-import { type Catalog, isHidden } from "../../machine/tables/catalog.ts";
+import { type Catalog, CLAIMS_TABLE, isHidden } from "../../machine/tables/catalog.ts";
 import type { OracleMachine } from "../../oracle/rules/machine.ts";
 
 /** A channel whose first entry or chunk has another format is hand-written, and is skipped. */
@@ -78,7 +78,9 @@ class RowlessMachine extends StoredMachine {
   override apply(bytes: Uint8Array, at: AppliedAt): Uint8Array {
     const result = super.apply(bytes, at);
     const { tables } = this.state;
-    for (const name of tables.keys()) if (!isHidden(name)) tables.delete(name);
+    for (const name of tables.keys()) {
+      if (!isHidden(name) || name === CLAIMS_TABLE) tables.delete(name);
+    }
     return result;
   }
 

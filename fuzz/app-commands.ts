@@ -46,6 +46,7 @@ const messages: readonly AppMessage[] = [
   { ...offer, batch, isResent: true },
   { type: "request", ...rpc, path: "/tsoracle.v1.TsoService/GetTs" },
   { type: "response", ...rpc, code: 0, details: "é" },
+  { type: "feed", machine: "ledger", retentionBytes: 2 ** 24 },
   { type: "report", compactedThrough: 5, machines: [{ name: "ledger", checks }] },
 ];
 const entries: readonly MachineEntry[] = [

@@ -355,6 +355,9 @@ const FORMATS: Readonly<Record<string, Rows>> = {
     (frozen) => [...encodeState(restoreMachine(frozen))],
     { "snapshot with a reserved sequence": chunksOfReservation() },
   ),
+  "feed-request": codecRows(messageCodec, {
+    "request for a feed": { type: "feed", machine: "ledger", retentionBytes: 2 ** 24 },
+  }),
   losses: codecRows(messageCodec, {
     "lost high water": { type: "lost-high-water", highWater: MS },
   }),

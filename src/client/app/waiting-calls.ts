@@ -13,6 +13,7 @@ export interface CallMeter {
 }
 
 export interface WaitingCall extends Call {
+  serial: number;
   readonly deadlineMs: number;
   readonly beganAt: number;
   readonly meter: CallMeter | undefined;
@@ -111,6 +112,13 @@ export class WaitingCalls {
       this.#bytes += input.length;
       this.#startTicking();
     });
+  }
+
+  /** Gives a call that has never been sent the next serial, so that it follows all others. */
+  postpone(call: WaitingCall): void {
+    this.#calls.delete(call.serial);
+    call.serial = ++this.#lastSerial;
+    this.#calls.set(call.serial, call);
   }
 
   resolve(call: WaitingCall, value: unknown, now: number): void {

@@ -371,7 +371,11 @@ property(
       const { catalog, tables } = findMachine(cluster.node(1)).state;
       const declared = listRunning().map((each) => findMachine(each).activeDefinition);
       const ids = new Set(declared.flatMap(({ indexes }) => indexes.map(({ id }) => id)));
-      const retention = Math.max(...declared.map(({ feed }) => feed?.retentionBytes ?? 0));
+      // The feed of a version that is not active yet must have the commands of its rollout.
+      const feeds = listRunning()
+        .map(findMachine)
+        .map(({ activeDefinition, definition }) => activeDefinition.feed ?? definition.feed);
+      const retention = Math.max(...feeds.map((feed) => feed?.retentionBytes ?? 0));
       const names = [...tables.keys()].filter((name) => name !== "#sequences");
       expect(new Set(names), "exactly what the members declare is stored").toEqual(
         new Set([...Object.keys(state), ...ids, ...(retention > 0 ? ["#changes"] : [])]),

@@ -29,7 +29,7 @@ test("closing stores the starting point, even alongside a consumer that closes s
   expect(seen).toEqual([2]);
 });
 
-test("a starting point that cannot be stored is reported, and delays commands only once", async () => {
+test("a starting point that cannot be stored is reported, and does not hold commands", async () => {
   const warnings: string[] = [];
   await using cluster = await start(1, warnings);
   const node = cluster.node(1);
@@ -39,7 +39,7 @@ test("a starting point that cannot be stored is reported, and delays commands on
   await old.consumer.close();
   const from = statusOf(node)?.cursor;
   const { consumer } = record(node, { from: "now" });
-  expect(await Promise.race([sell(node, 1), cluster.pass(1_200)])).toEqual([2n]);
+  expect(await Promise.race([sell(node, 1), cluster.pass(200)])).toEqual([2n]);
   expect(await Promise.race([sell(node, 1), cluster.pass(200)])).toEqual([3n]);
   expect(problemsOf(node)).toContain(`from: "${from}"`);
   await consumer.close();

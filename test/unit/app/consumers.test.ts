@@ -23,6 +23,7 @@ import { till, tillWithMigration } from "../../support/till.ts";
 test("a clean stop repeats nothing, and cursors are few and are not changes", async () => {
   await using cluster = await start();
   const first = record(cluster.node(1), { from: "start" });
+  await cluster.pass(100);
   await sell(cluster.node(1), 300);
   await cluster.until("all are handled", () => first.seen.length === 300);
   const { state } = hosted(cluster.node(1)).machine;

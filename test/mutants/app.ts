@@ -940,4 +940,84 @@ export const APP_MUTANTS: readonly Mutant[] = [
     ],
     tests: ["test/unit/app/read-groups.test.ts"],
   },
+  {
+    name: "new feed: a node's calls do not wait for a starting point",
+    breaks: ["consumers"],
+    edits: [
+      {
+        file: "src/app/node/hosted-machine.ts",
+        find: "findHold: () => this.consumers,",
+        replace: "",
+      },
+    ],
+    tests: ["test/unit/app/new-feeds.test.ts"],
+  },
+  {
+    name: "new feed: calls proceed once the wait for the feed has expired",
+    breaks: ["consumers"],
+    edits: [
+      {
+        file: "src/app/consumers/starting-point.ts",
+        find: "!isTransient && machine.state.catalog.feed !== undefined",
+        replace: "true",
+      },
+    ],
+    tests: ["test/unit/app/new-feeds.test.ts"],
+  },
+  {
+    name: "new feed: a closing node releases the calls that wait for the feed",
+    breaks: ["consumers"],
+    edits: [
+      {
+        file: "src/app/consumers/consumers.ts",
+        find: "this.#isClosedEarly ||= this.holdsCalls;",
+        replace: "",
+      },
+    ],
+    tests: ["test/unit/app/new-feeds.test.ts"],
+  },
+  {
+    name: "new feed: a starting point that has left the feed is stored",
+    breaks: ["consumers"],
+    edits: [
+      {
+        file: "src/app/consumers/starting-point.ts",
+        find: "!hasCursor(rows, marked)",
+        replace: "false",
+      },
+    ],
+    tests: ["test/unit/app/new-feeds.test.ts"],
+  },
+  {
+    name: "new feed: a feed that does not fit is not added",
+    breaks: ["consumers"],
+    edits: [
+      {
+        file: "src/machine/catalog-plan.ts",
+        find: "current || fitRetention(longest, quota)",
+        replace: "current",
+      },
+    ],
+    tests: ["test/unit/app/new-feeds.test.ts"],
+  },
+  {
+    name: "new feed: a feed waits for its version",
+    breaks: ["consumers"],
+    edits: [
+      { file: "src/app/node/application.ts", find: " || each.findRetention() ||", replace: " ||" },
+    ],
+    tests: ["test/unit/app/new-feeds.test.ts"],
+  },
+  {
+    name: "new feed: an embedded leader ignores a request for a feed",
+    breaks: ["consumers"],
+    edits: [
+      {
+        file: "src/app/embedded/rounds.ts",
+        find: "this.#requestedBytes = retentionBytes;",
+        replace: "",
+      },
+    ],
+    tests: ["test/unit/app/new-feeds.test.ts"],
+  },
 ];

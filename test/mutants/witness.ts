@@ -4,6 +4,7 @@ import type { Mutant } from "./mutant.ts";
 const TIMING = ["test/unit/envelope/witness/timing.test.ts"] as const;
 const ENTRY = ["test/unit/envelope/witness/entry.test.ts"] as const;
 const PROTECTION = ["test/sim/envelope/protection.test.ts"] as const;
+const SCENARIOS = ["test/sim/paxos/scenarios.test.ts"] as const;
 const CLOSING = ["test/unit/app/closing-witness.test.ts"] as const;
 
 const DRAIN = "src/paxos/turn/drain.ts";
@@ -378,5 +379,29 @@ export const WITNESS_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: TIMING,
+  },
+  {
+    name: "witness: a promise has protected entries",
+    breaks: ["witness"],
+    edits: [
+      {
+        file: "src/paxos/core/durable-replies.ts",
+        find: "!canSendFromMemory(replica, after)",
+        replace: "after + 1 < log.cachedFrom",
+      },
+    ],
+    tests: SCENARIOS,
+  },
+  {
+    name: "witness: a candidate fetches protected entries as a tail",
+    breaks: ["witness"],
+    edits: [
+      {
+        file: "src/paxos/core/catchup.ts",
+        find: "!canSendFromMemory(replica, m.after)",
+        replace: "m.after + 1 < log.cachedFrom",
+      },
+    ],
+    tests: SCENARIOS,
   },
 ];

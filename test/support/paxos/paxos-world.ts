@@ -205,6 +205,16 @@ export class PaxosWorld {
      * The node must be down.
      */
     damage: (node) => this.#cluster.loseSnapshots(this.#node(node)),
+    /** protect NODE: takes a snapshot that includes an entry without a witness (S6). */
+    protect: (name) => {
+      const node = this.#node(name);
+      node.turn?.wantSnapshot();
+      this.#put(node);
+      this.#cluster.flow();
+      const through = node.turn?.replica.state.snapshots.newest?.slot;
+      invariant(through !== undefined, "protect needs a node whose disk has the last decision");
+      this.#put(node, { type: "snapshot-protects", through });
+    },
     /** wipe NODE: replaces its disk by an empty one with a new storage id. */
     wipe: (node) => this.#cluster.wipe(this.#node(node)),
     /**

@@ -3,7 +3,7 @@ import { Aborts } from "../../lib/base/aborts.ts";
 import { OracleError } from "../../lib/base/errors.ts";
 import type { PeerTimers } from "../../lib/platform/timers.ts";
 import type { Call } from "../../machine/entries.ts";
-import { describeCalled, splitClaim } from "../../machine/features.ts";
+import { claimOf, describeCalled } from "../../machine/features.ts";
 import type { CallLimits } from "../limits.ts";
 import { adviseOnRepeat } from "./claims.ts";
 
@@ -180,5 +180,5 @@ function describeUnknownOutcome(called: string, why: string): string {
   const detail = `${describeCalled(called)} may take effect: ${why}`;
   // A built-in command takes no claim.
   if (called.startsWith("#")) return detail;
-  return `${detail}. ${adviseOnRepeat(splitClaim(called)[1] !== undefined)}`;
+  return `${detail}. ${adviseOnRepeat(claimOf(called) !== undefined)}`;
 }

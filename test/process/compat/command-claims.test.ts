@@ -131,7 +131,7 @@ test.each(["pay", "count"] as const)(
     await expect(previous.restoreBackup({ archive, directory, skip: 0 })).rejects.toMatchObject(
       stopped,
     );
-    const opened = start(1, previous, {}).then(({ machines }) => machines.till.pay());
+    const opened = start(1, previous, {}).then(({ done }) => done);
     await expect(opened).rejects.toMatchObject(stopped);
   },
   120_000,

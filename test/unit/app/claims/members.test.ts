@@ -18,7 +18,7 @@ test("a claim is refused while a member is too old, even one that is down", asyn
   const pay = (id: number) => cluster.node(id).machines.shop.pay("tea", { claim: "a" });
   const refusal = {
     code: "TSO_NOT_ACTIVE",
-    detail: expect.stringMatching(/claim .*node 3/),
+    detail: expect.stringMatching(/^command pay of .*node 3/),
   };
   await expect(pay(1)).rejects.toMatchObject(refusal);
   cluster.kill(3);

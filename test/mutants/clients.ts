@@ -52,8 +52,8 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: CLIENT,
-        find: "this.#waiting.abandon(call, outcome.error, why);",
-        replace: "this.#waiting.reject(call, outcome.error);",
+        find: "this.#waiting.abandon(call, error, why);",
+        replace: "this.#waiting.reject(call, error);",
       },
     ],
     tests: INVARIANTS,

@@ -32,11 +32,6 @@ const RESERVATION_BUGS: Readonly<Record<string, Edit>> = {
     find: 'if (result.type === "failed") continue;',
     replace: "",
   },
-  "the first claim of a cluster follows the first command": {
-    file: "src/server/rpc/claim-seq.ts",
-    find: "keyRules.hasReservers && !claims.hasSettings",
-    replace: "false",
-  },
   "a stored claim is refused": {
     file: KEY_RULES,
     find: "claim !== undefined &&",

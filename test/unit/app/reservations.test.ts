@@ -3,9 +3,12 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { defineMachine, table } from "../../../src/app/index.ts";
 import type { OracleClient } from "../../../src/client/index.ts";
+import { channel } from "../../../src/envelope/channel.ts";
+import { failpoint } from "../../../src/lib/base/failpoints.ts";
 import type { ClaimSeqRequest } from "../../../src/lib/gen/tsoracle/node/v1/node.ts";
 import { ANONYMOUS_CALLER } from "../../../src/lib/grpc/core/service.ts";
 import { Status } from "../../../src/lib/grpc/core/status.ts";
+import { takeBlocks } from "../../../src/oracle/blocks.ts";
 import { UNRESTRICTED } from "../../../src/server/access/user.ts";
 import type { Serving } from "../../../src/server/requests/serving.ts";
 import { answerClaimSeq } from "../../../src/server/rpc/claim-seq.ts";
@@ -46,6 +49,13 @@ async function claimSeq(serving: Serving, fields: Partial<ClaimSeqRequest["reque
   };
   const answer = await answerClaimSeq(serving, { requests: [request] }, admitted);
   return answer.ok ? answer.value.answers[0] : expect.unreachable(answer.failure.details);
+}
+
+/** Returns a client's ticket, or undefined if it is refused. */
+async function take(serving: Serving, claim: string | undefined): Promise<bigint | undefined> {
+  if (claim !== undefined) return (await claimSeq(serving, { claim }))?.starts[0];
+  const answer = await serving.getBlocks(blocks);
+  return answer.ok ? answer.value.starts[0] : undefined;
 }
 
 async function expectRefusals(oracle: OracleClient): Promise<void> {
@@ -97,13 +107,13 @@ describe("on the Paxos log", () => {
   test("retries of requests from before the first command are answered", async () => {
     await using cluster = await TestCluster.start({ machines: { box }, nodes: 1 });
     const { machines, oracle, server } = cluster.node(1);
-    const take = () => cluster.client().getSeq("tickets", 1, { claim: "order", first: 1n });
-    await take();
+    const retry = () => cluster.client().getSeq("tickets", 1, { claim: "order", first: 1n });
+    await retry();
     const opened = await server.serving.claims.openSession();
     const session = { id: BigInt(opened.ok ? opened.value.id : 0), serial: 1n, done: 0n };
     await claimSeq(server.serving, { session });
     expect(await machines.box.sell("tickets")).toBe(3n);
-    expect(await take()).toMatchObject({ start: 1n });
+    expect(await retry()).toMatchObject({ start: 1n });
     expect(await claimSeq(server.serving, { session })).toMatchObject({ starts: [2n] });
     await expectRefusals(oracle);
   });
@@ -135,6 +145,26 @@ test("on a host's log, requests are refused, also by a successor that has run no
   expect(await first.machines.box.sell("tickets")).toBe(2n);
 });
 
+test.each([undefined, "order"])(
+  "a request with the claim %j that arrives just before the first round takes no later number",
+  async (claim) => {
+    await using cluster = await TestCluster.start({ machines: { box }, nodes: 1 });
+    const node = cluster.node(await cluster.serves());
+    const { serving } = node.server;
+    const { reservations } = node.parts.application.findMachine("box").machine;
+    const { state } = serving;
+    if (state.type !== "serving") expect.unreachable();
+    const calls = [{ result: { type: "returned" }, numbers: blocks }];
+    const round = Object({ sequences: blocks, batches: [{ calls }] });
+    // No command can be timed to this turn, so a grant stands in for its round.
+    const taken = take(serving, claim);
+    reservations.reserve(round, state.epoch);
+    await failpoint("app/before-part"); // A test cluster delays a real round here too.
+    await channel(node.log, "oracle").propose(takeBlocks({ key: "tickets", count: 1 }));
+    expect([0n, undefined]).toContain(await taken);
+  },
+);
+
 const request = fc.record({
   claim: fc.constantFrom(undefined, "a", "b"),
   afterMs: fc.constantFrom(0, 0, 1, 2, 5, 10, 20, 40),
@@ -151,9 +181,7 @@ property(
       const sold = log.pass(commandAfterMs).then(() => log.sell("tickets"));
       const taken = requests.map(async ({ claim, afterMs }) => {
         await log.pass(afterMs);
-        if (claim !== undefined) return (await claimSeq(log.serving, { claim }))?.starts[0];
-        const answer = await log.serving.getBlocks(blocks);
-        return answer.ok ? answer.value.starts[0] : undefined;
+        return take(log.serving, claim);
       });
       const first = await sold;
       const starts = await Promise.all(taken);

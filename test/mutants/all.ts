@@ -1,5 +1,6 @@
 import { APP_MUTANTS } from "./app.ts";
 import { ARCHIVE_MUTANTS } from "./archive.ts";
+import { BACKLOG_MUTANTS } from "./backlogs.ts";
 import { CLAIM_RULE_MUTANTS } from "./claim-rules.ts";
 import { CLIENT_MUTANTS } from "./clients.ts";
 import { COMMAND_MUTANTS } from "./command.ts";
@@ -62,6 +63,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   leases: LEASE_MUTANTS,
   app: APP_MUTANTS,
   "claim-rules": CLAIM_RULE_MUTANTS,
+  backlogs: BACKLOG_MUTANTS,
   archive: ARCHIVE_MUTANTS,
   losses: LOSS_MUTANTS,
   tails: TAIL_MUTANTS,

@@ -21,11 +21,19 @@ property(
 );
 
 const reached = { handovers: 0, abortedWrites: 0, abandonedCalls: 0, failpoints: 0 };
+const marked = new Reached();
+const requireMarks = marked.require(16, [
+  "a repeat from another node after an unknown outcome",
+  "a backlog beyond the retention",
+]);
 
 property(
   "embedded machines run each call once and publish every invoice, while restarts edit their code",
   fc.asyncProperty(fc.noBias(fc.nat()), fc.boolean(), anySteps, anyEmbedding, async (...run) => {
-    const { handovers, abortedWrites, abandonedCalls, firedSites } = await simulateHostLog(...run);
+    const { handovers, abortedWrites, abandonedCalls, firedSites, marks } = await simulateHostLog(
+      ...run,
+    );
+    for (const mark of marks) marked.note(mark);
     reached.handovers += handovers;
     reached.failpoints += firedSites.length;
     reached.abortedWrites += abortedWrites;
@@ -36,6 +44,7 @@ property(
     timeoutMs: 180_000,
     afterRuns(numRuns) {
       if (numRuns >= 4) expect(reached.abandonedCalls).toBeGreaterThan(0);
+      requireMarks(numRuns);
       if (numRuns < 16) return;
       expect(reached.failpoints).toBeGreaterThan(0);
       expect(reached.handovers).toBeGreaterThan(0);

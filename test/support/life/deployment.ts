@@ -31,7 +31,7 @@ export const KEEP_MS = 150_000;
 export const ERASE_MS = 4 * KEEP_MS;
 const ARCHIVE_OPTION = { directory: ARCHIVE, keepDays: KEEP_MS / DAY_MS };
 /** Few ticks and heartbeats make a virtual second cheap. */
-const CORE = {
+export const CORE = {
   tickMs: 125,
   readTicks: 8,
   heartbeatTicks: 2,

@@ -29,6 +29,7 @@ import { ORACLE_MUTANTS } from "./oracle.ts";
 import { PORT_MUTANTS } from "./ports.ts";
 import { PROTOCOL_MUTANTS } from "./protocol.ts";
 import { REPAIR_MUTANTS } from "./repairs.ts";
+import { REPEAT_MUTANTS } from "./repeats.ts";
 import { REPLICA_MUTANTS } from "./replicas.ts";
 import { REQUEST_MUTANTS } from "./requests.ts";
 import { REUSE_MUTANTS } from "./reuse.ts";
@@ -64,6 +65,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   app: APP_MUTANTS,
   "claim-rules": CLAIM_RULE_MUTANTS,
   backlogs: BACKLOG_MUTANTS,
+  repeats: REPEAT_MUTANTS,
   archive: ARCHIVE_MUTANTS,
   losses: LOSS_MUTANTS,
   tails: TAIL_MUTANTS,

@@ -119,7 +119,7 @@ export const BACKLOG_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/machine/fork.ts",
-        find: " && !listNeeded(called).includes(HANDLER_FEATURE)",
+        find: " && !listNeeded(call.command).includes(HANDLER_FEATURE)",
         replace: "",
       },
     ],

@@ -816,7 +816,11 @@ export const APP_MUTANTS: readonly Mutant[] = [
     name: "app: consumer: a command returns before the starting point is stored",
     breaks: ["consumers"],
     edits: [
-      { file: "src/app/consumers/consumers.ts", find: "return held;", replace: "return result;" },
+      {
+        file: "src/app/calls/calls.ts",
+        find: "if (isHeld && this.#canHold(call)) break;",
+        replace: "",
+      },
     ],
     tests: ["test/unit/app/consumer-starts.test.ts"],
   },
@@ -853,9 +857,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
   {
     name: "app: feed: the retention ignores the quota",
     breaks: ["feed"],
-    edits: [
-      { file: "src/machine/catalog-plan.ts", find: "fits ? longest", replace: "true ? longest" },
-    ],
+    edits: [{ file: "src/machine/catalog-plan.ts", find: "fits && !isHeld", replace: "!isHeld" }],
     tests: INDEXES,
   },
   {

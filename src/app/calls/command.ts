@@ -1,6 +1,7 @@
 /** Attaches a schema to a command or a query. */
-import { shareRegistry } from "../../lib/base/copies.ts";
+
 import { invalidOption } from "../../lib/base/errors.ts";
+import { shareRegistry } from "../../lib/platform/shared-registry.ts";
 import {
   type InputSchema,
   isSynchronous,

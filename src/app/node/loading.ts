@@ -1,6 +1,7 @@
 /** Keeps the module of `--app` from starting a node, which would ignore the server's options. */
-import { shareRegistry } from "../../lib/base/copies.ts";
+
 import { invalidOption } from "../../lib/base/errors.ts";
+import { shareRegistry } from "../../lib/platform/shared-registry.ts";
 
 const state = shareRegistry("loading", { isLoading: false });
 

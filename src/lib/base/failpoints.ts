@@ -1,4 +1,3 @@
-import { inThisRelease, shareRegistry } from "./copies.ts";
 import type { FailpointName } from "./failpoint-sites.ts";
 import { invariant } from "./invariant.ts";
 
@@ -8,11 +7,8 @@ export type FailpointResult = "drop" | void;
 /** The action of an armed site: it returns, throws, or delays by returning a promise. */
 export type Failure = () => FailpointResult | Promise<FailpointResult>;
 
-const shared = shareRegistry(inThisRelease("failpoints"), {
-  armed: new Map<string, Failure>(),
-  anyArmed: false,
-});
-const { armed } = shared;
+const armed = new Map<string, Failure>();
+let anyArmed = false;
 
 /**
  * A site at which a test can make production code throw, wait or crash. While no failpoint is
@@ -20,26 +16,26 @@ const { armed } = shared;
  * (failpointsArmed()) await failpoint("x")`.
  */
 export function failpoint(name: FailpointName): FailpointResult | Promise<FailpointResult> {
-  return shared.anyArmed ? armed.get(name)?.() : undefined;
+  return anyArmed ? armed.get(name)?.() : undefined;
 }
 
 /** Whether any failpoint is armed. */
 export function failpointsArmed(): boolean {
-  return shared.anyArmed;
+  return anyArmed;
 }
 
 /** For synchronous sites: whether the next step is to be skipped. */
 export function isDropped(name: FailpointName): boolean {
-  return shared.anyArmed && armed.get(name)?.() === "drop";
+  return anyArmed && armed.get(name)?.() === "drop";
 }
 
 /** Arms a site. Call the returned function to disarm it. */
 export function armFailpoint(name: string, failure: Failure): () => void {
   invariant(!armed.has(name), "a failpoint is armed once", { name });
   armed.set(name, failure);
-  shared.anyArmed = true;
+  anyArmed = true;
   return () => {
     armed.delete(name);
-    shared.anyArmed = armed.size > 0;
+    anyArmed = armed.size > 0;
   };
 }

@@ -11,7 +11,6 @@ import { findEnclosing } from "../../../src/client/lease-nesting.ts";
 import * as own from "../../../src/index.ts";
 import { shareClass } from "../../../src/lib/base/copies.ts";
 import { OracleError, WrongRelease } from "../../../src/lib/base/errors.ts";
-import { isDropped } from "../../../src/lib/base/failpoints.ts";
 import { Definition, hasSameRows } from "../../../src/machine/definition.ts";
 import { AccessRules } from "../../../src/server/access/rules.ts";
 import { User } from "../../../src/server/access/user.ts";
@@ -26,7 +25,6 @@ const app = await import("../../../src/app/index.ts");
 const other = await import("../../../src/index.ts");
 const { loadWithoutStarting } = await import("../../../src/app/node/loading.ts");
 const { runEnclosed } = await import("../../../src/client/lease-nesting.ts");
-const { armFailpoint } = await import("../../../src/lib/base/failpoints.ts");
 
 const ledger = app.defineMachine({ ...LEDGER, feed: {} });
 const GENERATORS = { commands: { issue: fc.string() }, invariant: () => undefined, runs: 3 };
@@ -82,11 +80,7 @@ test("a volume of another copy can be opened", async () => {
   await (await own.openMemory({ volume: new other.MemoryVolume(), node: 1 })).close();
 });
 
-test("a failpoint and a held lease of another copy are noticed", async () => {
-  const disarm = armFailpoint("app/before-forward", () => "drop");
-  const wasDropped = isDropped("app/before-forward");
-  disarm();
-  expect(wasDropped).toBe(true);
+test("a lease that another copy holds is noticed", async () => {
   const holding = {
     client: {},
     holder: Uint8Array.of(1),

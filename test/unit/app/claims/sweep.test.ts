@@ -159,8 +159,9 @@ function createLeader(claimMs: number, dueEvery: number) {
         timers: timers as never,
         serving: { getUnconfirmedTs: async () => ({ ok: true, value }) as never },
         async append({ batches }) {
-          for (const { writes } of batches.flatMap(({ calls }) => calls))
+          for (const { writes } of batches.flatMap(({ calls }) => calls)) {
             applyWrites(state, writes);
+          }
           return { status: "applied" };
         },
       },

@@ -11,3 +11,7 @@ export function createFeedLimit(
   const findBytes = () => Math.floor(Math.max(machine.findRetention(), findRoom()));
   return { findBytes, adviseIfNotRun };
 }
+
+export function adviseRemoval(machine: string, consumer: string): string {
+  return `If no node runs it any more, call node.removeConsumer("${machine}", "${consumer}")`;
+}

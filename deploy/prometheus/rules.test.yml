@@ -653,8 +653,8 @@ tests:
             exp_annotations:
               summary: Consumer email in tsoracle is failing or far behind
               description: "`tsoracle status` shows its error, its lag and any rebuild. Fix it before the feed
-                drops the changes that it has not handled. If no node runs it any more, call
-                `node.removeConsumer`."
+                reaches its limit, at which the machine refuses commands. If no node runs it any
+                more, call `node.removeConsumer`."
   - name: a consumer whose lag_seconds stays at 300
     interval: 1m
     input_series:
@@ -676,8 +676,8 @@ tests:
             exp_annotations:
               summary: Consumer email in tsoracle is failing or far behind
               description: "`tsoracle status` shows its error, its lag and any rebuild. Fix it before the feed
-                drops the changes that it has not handled. If no node runs it any more, call
-                `node.removeConsumer`."
+                reaches its limit, at which the machine refuses commands. If no node runs it any
+                more, call `node.removeConsumer`."
   - name: a consumer whose retention_ratio stays at 0.5
     interval: 1m
     input_series:
@@ -699,8 +699,8 @@ tests:
             exp_annotations:
               summary: Consumer email in tsoracle is failing or far behind
               description: "`tsoracle status` shows its error, its lag and any rebuild. Fix it before the feed
-                drops the changes that it has not handled. If no node runs it any more, call
-                `node.removeConsumer`."
+                reaches its limit, at which the machine refuses commands. If no node runs it any
+                more, call `node.removeConsumer`."
   - name: an archive that fails on one of two nodes, and is repaired
     interval: 1m
     input_series:

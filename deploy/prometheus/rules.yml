@@ -220,8 +220,8 @@ groups:
         annotations:
           summary: Consumer {{ $labels.state_consumer }} in {{ $labels.job }} is failing or far behind
           description: "`tsoracle status` shows its error, its lag and any rebuild. Fix it before the feed
-            drops the changes that it has not handled. If no node runs it any more, call
-            `node.removeConsumer`."
+            reaches its limit, at which the machine refuses commands. If no node runs it any more,
+            call `node.removeConsumer`."
       - alert: TsoracleArchiveFails
         expr: tsoracle_archive_failing == 1
         for: 5m

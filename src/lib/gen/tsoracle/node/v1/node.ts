@@ -359,7 +359,10 @@ export interface MachineConsumer {
   /** The number of changes after the cursor, and the age of the oldest. */
   lag: number;
   lagMs: number;
-  /** An estimate of their share of the feed's retention, from 0 to 1. */
+  /**
+   * Their share of the feed's limit, at which the machine refuses commands. For a consumer that can
+   * rebuild, it is their share of the retention, from 0 to 1.
+   */
   retentionUsed: number;
   isLost: boolean;
   /** The last error, until the consumer advances again. */

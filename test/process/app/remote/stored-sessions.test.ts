@@ -1,5 +1,5 @@
 /** The procedures for an application's data, on a state that has the sessions of clients. */
-import { existsSync } from "node:fs";
+import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { restoreBackup, startNode } from "../../../../src/app/index.ts";
@@ -72,6 +72,8 @@ test.each([
   await node.backup(at("backup"));
   await sell("b");
   await node.close();
+  // A cluster stops alongside an archive with commands that its restore has not read.
+  if (given.archive === undefined) rmSync(at("archive"), { recursive: true });
   await restoreBackup({
     directory: at("new"),
     skip: 10,

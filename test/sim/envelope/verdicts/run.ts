@@ -306,7 +306,11 @@ class Run {
     this.reached.add("no release reproduces the log");
     const pinned = history.listAnswers();
     if (attempt < 4) return { rule: release.rule, pinned };
-    return { rule: release.rule, unverifiedThrough: Math.max(...pinned.keys()) };
+    if (attempt === 4) return { rule: release.rule, unverifiedThrough: Math.max(...pinned.keys()) };
+    // Replicas that differ stop again at the next number, so the guide has the operator stop all
+    // calls and restore one of them. This operator cannot restore, and excuses the later entries.
+    this.reached.add("the replicas need a repair");
+    return { rule: release.rule, unverifiedThrough: Number.MAX_SAFE_INTEGER };
   }
 
   /** The number of a new invoice shows where each node's sequence continues. */

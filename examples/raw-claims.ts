@@ -78,7 +78,7 @@ let client = connect();
  */
 async function numberOf(order: string): Promise<string> {
   const request = { requests: [{ blocks: [{ key: "trial/invoices", count: 1 }], claim: order }] };
-  for (const endsAt = Date.now() + 30_000; ; ) {
+  for (const endsAt = Date.now() + 30_000; ;) {
     const result = await new Promise<ClaimSeqResponse | ServiceError>((resolve) =>
       client.claimSeq(request, { deadline: Date.now() + 2_000 }, (error, response) =>
         resolve(error ?? response),

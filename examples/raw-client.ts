@@ -59,7 +59,7 @@ export function clusterClient(endpoints: readonly [string, ...string[]]): RawCli
   let leader: string = endpoints[0];
   let next = 0;
   const call = async (method: string, request?: object): Promise<Reply> => {
-    for (const endsAt = Date.now() + 30_000; ; ) {
+    for (const endsAt = Date.now() + 30_000; ;) {
       const target = leader;
       const client = clients.get(target) ?? rawClient(target);
       clients.set(target, client);

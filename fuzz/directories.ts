@@ -5,7 +5,7 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import { crc32 } from "node:zlib";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { OracleError } from "../src/lib/base/errors.ts";
 import type { NodeId } from "../src/lib/base/ids.ts";
 import { invariant } from "../src/lib/base/invariant.ts";
@@ -48,8 +48,12 @@ const LIST: readonly ListedNode[] = [
 ];
 
 /** State changes, encoded both as a commit and as a full state. */
-const entries = fc
-  .sample(fc.tuple(anyChanges, fc.array(anyClaimChange, { maxLength: 3 })), { numRuns: 8, seed: 1 })
+const entries = (
+  await fc.sample(fc.tuple(anyChanges, fc.array(anyClaimChange, { maxLength: 3 })), {
+    numRuns: 8,
+    seed: 1,
+  })
+)
   .map((lists) => lists.flat())
   .flatMap((changes, part) => [
     ...frameOf(IMAGE, changes).ops,

@@ -2,7 +2,7 @@
  * Fuzzes the entries, outcomes and snapshots of an envelope. Two nodes must handle each entry
  * identically, and an entry that is not applied must change nothing.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { envelope } from "../src/envelope/envelope.ts";
 import {
   encodeEffectsFrame,
@@ -51,9 +51,9 @@ const anyParts = fc.oneof(
   fc.tuple(anyAppPart),
   fc.tuple(anyOraclePart, anyOraclePart, anyAppPart),
 );
-const entries = fc
-  .sample(anyParts, { numRuns: 300, seed: 1 })
-  .map((parts, index) => (index % 4 === 0 ? encodeEffectsFrame(parts) : frameCodec.encode(parts)));
+const entries = (await fc.sample(anyParts, { numRuns: 300, seed: 1 })).map((parts, index) =>
+  index % 4 === 0 ? encodeEffectsFrame(parts) : frameCodec.encode(parts),
+);
 
 await main({
   name: "envelope",

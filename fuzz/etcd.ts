@@ -3,7 +3,7 @@
  * input must be rejected with TSO_WRONG_FORMAT, or yield a valid value that survives a round
  * trip.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { fenceCodec, Keys, leaderCodec } from "../src/backends/stores/etcd/keys.ts";
 import { headCodec } from "../src/backends/stores/shared/head.ts";
 import { encodeItem } from "../src/backends/stores/shared/items.ts";
@@ -16,12 +16,12 @@ import { main } from "./harness.ts";
 const keys = new Keys("/tsoracle/");
 /** One key of each kind under which a value can be stored. */
 const FOUND = [keys.sequence("é"), keys.lease(7), keys.claim("a/b", "c"), keys.answer(7, 8)];
-const changes = fc
-  .sample(fc.tuple(anyChanges, fc.array(anyClaimChange, { maxLength: 3 })), {
+const changes = (
+  await fc.sample(fc.tuple(anyChanges, fc.array(anyClaimChange, { maxLength: 3 })), {
     numRuns: 30,
     seed: 1,
   })
-  .flat(2);
+).flat(2);
 
 await main({
   name: "etcd",

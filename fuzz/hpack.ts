@@ -2,7 +2,7 @@
  * Fuzzes the header blocks of a connection. Each block must be decoded or rejected as RFC 7541
  * specifies, even if it is repeated and the decoder may have cached it.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { encodeFields } from "../src/lib/http2/hpack/encoder.ts";
 import { fromHex } from "../test/support/decoding.ts";
 import { anyBlock, checkDecoding } from "../test/support/wire/plain-hpack.ts";
@@ -27,7 +27,7 @@ const EXAMPLES = [
     "4883640effc1c0bf",
   ],
 ].map((blocks) => blocks.map(fromHex));
-const connections = fc.sample(fc.array(anyBlock, { minLength: 1, maxLength: 4 }), {
+const connections = await fc.sample(fc.array(anyBlock, { minLength: 1, maxLength: 4 }), {
   numRuns: 1_000,
   seed: 1,
 });
@@ -66,7 +66,7 @@ await main({
 /** Splits the input into blocks, each of which has a two-byte length prefix. */
 function split(bytes: Uint8Array): Uint8Array[] {
   const blocks: Uint8Array[] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const from = at + 2;
     at = from + (bytes[at] ?? 0) * 256 + (bytes[at + 1] ?? 0);
     blocks.push(bytes.subarray(from, at));

@@ -3,7 +3,7 @@
  * must be rejected with TSO_WRONG_FORMAT, or yield a valid value of its type.
  */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { NewerFormat } from "../src/lib/base/encoding/shape.ts";
 import { epoch } from "../src/lib/base/epoch.ts";
 import { OracleError } from "../src/lib/base/errors.ts";
@@ -28,9 +28,15 @@ import {
 import { main } from "./harness.ts";
 
 const sample = { numRuns: 200, seed: 1 };
-const commands = [...fc.sample(anyCommand, sample), ...fc.sample(anyClaimCommand, sample)];
-const outcomes = [...fc.sample(anyOutcome, sample), ...fc.sample(anyClaimOutcome, sample)];
-const changes = fc.sample(
+const commands = [
+  ...(await fc.sample(anyCommand, sample)),
+  ...(await fc.sample(anyClaimCommand, sample)),
+];
+const outcomes = [
+  ...(await fc.sample(anyOutcome, sample)),
+  ...(await fc.sample(anyClaimOutcome, sample)),
+];
+const changes = await fc.sample(
   fc
     .tuple(anyReplicatedChanges, fc.array(anyClaimChange, { maxLength: 2 }))
     .map((lists) => lists.flat()),

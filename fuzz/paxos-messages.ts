@@ -3,7 +3,7 @@
  * valid message that survives a round trip.
  */
 import { crc32 } from "node:zlib";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Packr, Unpackr } from "msgpackr";
 import { messageCodec } from "../src/paxos/core/model/message-codec.ts";
 import { fromHex } from "../test/support/decoding.ts";
@@ -32,13 +32,13 @@ const WORDS = [
   "c7027401",
 ].flatMap((group) => group.split(" ").map(fromHex));
 
+const messages = await Promise.all(
+  MESSAGE_TYPES.map((type) => fc.sample(anyMessageOf(type), { numRuns: 20, seed: 1 })),
+);
+
 await main({
   name: "paxos-messages",
-  corpus: MESSAGE_TYPES.flatMap((type) =>
-    fc
-      .sample(anyMessageOf(type), { numRuns: 20, seed: 1 })
-      .map((message) => messageCodec.encode(message)),
-  ),
+  corpus: messages.flat().map((message) => messageCodec.encode(message)),
   words: WORDS,
   run: (bytes) => {
     checkPaxosDecoder(messageCodec, bytes);

@@ -4,7 +4,7 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import { crc32 } from "node:zlib";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { OracleError } from "../src/lib/base/errors.ts";
 import type { NodeId } from "../src/lib/base/ids.ts";
 import { configurationCodec } from "../src/paxos/core/model/configuration.ts";
@@ -23,7 +23,7 @@ import {
 import { main } from "./harness.ts";
 
 const sample = { numRuns: 200, seed: 1 };
-const images = fc.sample(anyImage, sample);
+const images = await fc.sample(anyImage, sample);
 const founders = [1, 2].map((id) => ({
   id: id as NodeId,
   address: `10.0.0.${id}:7000`,
@@ -40,10 +40,10 @@ const foundings: readonly Founding[] = [
 await main({
   name: "paxos-records",
   corpus: [
-    ...fc.sample(anyEntry, sample).map(({ record }) => record),
-    ...fc
-      .sample(anyConfiguration, sample)
-      .map((configuration) => configurationCodec.encode(configuration)),
+    ...(await fc.sample(anyEntry, sample)).map(({ record }) => record),
+    ...(await fc.sample(anyConfiguration, sample)).map((configuration) =>
+      configurationCodec.encode(configuration),
+    ),
     ...images.map((image) => imageCodec.encode(image)),
     ...images.map((image, boot) =>
       stateCodec.encode({
@@ -53,7 +53,9 @@ await main({
         image,
       }),
     ),
-    ...fc.sample(anyEntries, sample).map(({ entries }) => encodeOp({ type: "append", entries })),
+    ...(await fc.sample(anyEntries, sample)).map(({ entries }) =>
+      encodeOp({ type: "append", entries }),
+    ),
     ...images.flatMap(
       ({ last: slot, lastOrigin: origin, lastChain: chain }, index): Uint8Array[] => [
         encodeOp({ type: "truncate", from: slot, last: slot }),

@@ -4,7 +4,7 @@
  * survives a round trip.
  */
 import { crc32 } from "node:zlib";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Codec } from "../src/lib/base/encoding/shape.ts";
 import { OracleError } from "../src/lib/base/errors.ts";
 import { invariant } from "../src/lib/base/invariant.ts";
@@ -31,14 +31,17 @@ import { main } from "./harness.ts";
 
 const HEAD = snapshotHead();
 const sample = { numRuns: 40, seed: 1 };
-const states = fc
-  .sample(fc.tuple(anyChanges, fc.array(anyClaimChange, { maxLength: 3 })), sample)
-  .map((lists) => {
-    const tables = new OracleTables();
-    for (const change of lists.flat()) tables.change(change);
-    return tables;
-  });
-const metas = fc.sample(fc.record({ origin: anyBallot, configuration: anyConfiguration }), sample);
+const states = (
+  await fc.sample(fc.tuple(anyChanges, fc.array(anyClaimChange, { maxLength: 3 })), sample)
+).map((lists) => {
+  const tables = new OracleTables();
+  for (const change of lists.flat()) tables.change(change);
+  return tables;
+});
+const metas = await fc.sample(
+  fc.record({ origin: anyBallot, configuration: anyConfiguration }),
+  sample,
+);
 
 const metaCodec: Codec<SnapshotMeta> = {
   encode: encodeMeta,

@@ -100,7 +100,7 @@ async function calls(
 ): Promise<ReturnType<typeof percentiles> & { readonly refused: number }> {
   const found: number[] = [];
   let refused = 0;
-  for (const endsAt = performance.now() + ms; performance.now() < endsAt; ) {
+  for (const endsAt = performance.now() + ms; performance.now() < endsAt;) {
     const began = performance.now();
     await call().catch(() => {
       refused += 1;

@@ -36,7 +36,7 @@ export class AwaitingCaller implements Caller {
     };
     const timed = async (): Promise<void> => {
       let last = -1n;
-      for (let before = performance.now(); !over; ) {
+      for (let before = performance.now(); !over;) {
         const number = await ask();
         const after = performance.now();
         latenciesUs[timedCalls++] = (after - before) * 1000;

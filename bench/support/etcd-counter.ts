@@ -33,7 +33,7 @@ export class EtcdCounter implements Caller {
     const until = began + seconds * 1000;
     const caller = async (): Promise<void> => {
       let seen: Seen = { value: 0, revision: 0 };
-      for (let before = performance.now(); before < until; ) {
+      for (let before = performance.now(); before < until;) {
         const swap = await this.#swap(seen);
         seen = swap;
         const after = performance.now();

@@ -34,7 +34,7 @@ class Connection {
   constructor(address: string) {
     const { hostname: host, port } = new URL(`http://${address}`);
     this.socket = connect({ host, port: Number(port), noDelay: true });
-    this.socket.on("data", (bytes) => this.#onData(bytes));
+    this.socket.on("data", (bytes: Buffer) => this.#onData(bytes));
     this.socket.on("error", (error) => this.#call?.reject(error));
     this.socket.on("close", () => this.#call?.reject(new Error(`${address} has disconnected`)));
   }

@@ -86,7 +86,7 @@ export async function runCalls(call: () => Promise<unknown>, load: Load): Promis
   const until = began + seconds * 1000;
   let calls = 0;
   const caller = async (): Promise<void> => {
-    for (let before = performance.now(); before < until; ) {
+    for (let before = performance.now(); before < until;) {
       await call();
       const after = performance.now();
       latenciesUs[calls++] = (after - before) * 1000;

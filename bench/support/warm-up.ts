@@ -32,7 +32,7 @@ export async function warmUp(
   for (const stage of selectStages(side, load)) {
     if (done.has(stage)) continue;
     const { callers, perSecond, share } = stage;
-    for (let made = 0; made < calls * share; ) {
+    for (let made = 0; made < calls * share;) {
       made += (await side.measure({ callers, perSecond, seconds: STEP_SECONDS })).calls;
     }
     done.add(stage);

@@ -2,8 +2,7 @@
 import { decode } from "./invoices.ts";
 
 export type Command =
-  | { type: "invoice"; orderId: string; cents: number }
-  | { type: "pay"; orderId: string };
+  { type: "invoice"; orderId: string; cents: number } | { type: "pay"; orderId: string };
 
 /** Returns only the fields that it has validated, and throws if the request is invalid. */
 export function parseRequest(body: Uint8Array): Command {

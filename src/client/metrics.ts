@@ -6,11 +6,7 @@ import { nextTick } from "../lib/platform/timers.ts";
 
 /** The reason for a retry. It is the `reason` label of `tsoracle_client_retries_total`. */
 export type RetryReason =
-  | "connect_failure"
-  | "not_leader"
-  | "transport"
-  | "decode_error"
-  | "deadline_exceeded";
+  "connect_failure" | "not_leader" | "transport" | "decode_error" | "deadline_exceeded";
 
 /**
  * A sink for the client's Prometheus-style metrics, which are listed in `docs/reference/client.md`.

@@ -55,7 +55,7 @@ async function* readPages<T>(
   }) => Promise<{ readonly items: readonly T[]; readonly nextPageToken: string }>,
 ): AsyncIterable<readonly T[]> {
   let pageToken = after;
-  for (let left = limit; left > 0; ) {
+  for (let left = limit; left > 0;) {
     const { items, nextPageToken } = await read({ pageSize: Math.min(left, PAGE), pageToken });
     yield items;
     left -= items.length;

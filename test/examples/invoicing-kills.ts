@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import pg from "pg";
 import { poll, startCluster } from "../../examples/invoicing/cluster.ts";
 import type { Invoice } from "../../examples/invoicing/service.ts";
@@ -88,9 +88,11 @@ const order = fc.tuple(
   fc.constantFrom("open", "paid", "purged"),
 );
 const kinds = ["leader", "leader", "consumer", "consumer", "restore"];
-const faults = fc.sample(fc.shuffledSubarray(kinds, { minLength: 5 }), { seed, numRuns: 1 }).flat();
-const moments = fc.sample(fc.nat(ORDERS - 1), { seed, numRuns: faults.length });
-const plans = fc.sample(order, { seed, numRuns: faults.length * ORDERS });
+const faults = (
+  await fc.sample(fc.shuffledSubarray(kinds, { minLength: 5 }), { seed, numRuns: 1 })
+).flat();
+const moments = await fc.sample(fc.nat(ORDERS - 1), { seed, numRuns: faults.length });
+const plans = await fc.sample(order, { seed, numRuns: faults.length * ORDERS });
 
 await compare();
 // No later change rewrites this invoice, which would hide a consumer that had skipped it.

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { inspect } from "node:util";
 import type { Command } from "commander";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, expect, test } from "vitest";
 import { createJetStreamLog } from "../../src/backends/logs/jetstream/index.ts";
 import { createKafkaLog } from "../../src/backends/logs/kafka/index.ts";
@@ -114,7 +114,7 @@ function plant(place: Place, way: (typeof WAYS)[number], value: string): Promise
 
 property(
   "no command prints a secret that is in any of its options",
-  fc.asyncProperty(
+  fc.property(
     fc.noBias(fc.constantFrom(...PLACES)),
     fc.constantFrom(...WAYS),
     secretValue,
@@ -127,7 +127,7 @@ property(
 
 property(
   "no command prints a secret that is its first word, or in a file of the wrong kind",
-  fc.asyncProperty(secretValue, password, async (value, secret) => {
+  fc.property(secretValue, password, async (value, secret) => {
     expect(await run([value])).not.toContain(MARK);
     const settings = { "postgres-url": value, "etcd-password": secret, nested: { secret } };
     expect(await run(["list-config", save(JSON.stringify(settings))])).not.toContain(MARK);
@@ -140,7 +140,7 @@ property(
 
 property(
   "no command prints a secret that is given instead of its file",
-  fc.asyncProperty(password, async (secret) => {
+  fc.property(password, async (secret) => {
     for (const line of [
       "ts --token-file",
       `ts --client-tls-cert ${save("")} --client-tls-key`,
@@ -157,7 +157,7 @@ property(
 
 property(
   "the library's errors, with their stacks and causes, omit a login in an address",
-  fc.asyncProperty(login, async (address) => {
+  fc.property(login, async (address) => {
     const client = { clientId: "a", bootstrapBrokers: [address] };
     for (const use of [
       () => OracleClient.connect(`${ADDRESS},${address}`),

@@ -1,5 +1,5 @@
 /** The random steps of the application simulations: calls, failures, upgrades and membership changes. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { NodeId } from "../../src/lib/base/ids.ts";
 import { createPrng } from "../../src/lib/base/prng.ts";
 import type { TestCluster } from "../../src/testing/index.ts";

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeEach } from "vitest";
 
 /**
@@ -12,4 +12,17 @@ export function isolateFastCheckSettings(): void {
     fc.resetConfigureGlobal();
     return () => fc.configureGlobal(original);
   });
+}
+
+/** Installs a global plugin until the result is disposed. fast-check itself cannot remove one. */
+export function usePlugin(plugin: fc.UniversalPlugin): Disposable {
+  let isInUse = true;
+  fc.installGlobalPlugin((index: number, store: fc.PluginStore) =>
+    isInUse ? plugin(index, store) : {},
+  );
+  return {
+    [Symbol.dispose]() {
+      isInUse = false;
+    },
+  };
 }

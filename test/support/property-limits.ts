@@ -1,5 +1,7 @@
 /** The time limits of a property. */
-import fc from "fast-check";
+import assert from "node:assert/strict";
+import * as fc from "fast-check";
+import { messageOf } from "../../src/lib/base/errors.ts";
 
 // A property may install fake timers.
 const { setTimeout, clearTimeout } = globalThis;
@@ -17,11 +19,39 @@ export interface TimeLimits {
   readonly shrinkMs: number;
 }
 
+export interface Checked<Ts> extends fc.RunDetailsCommon<Ts> {
+  /** The description of a failure by fast-check. */
+  readonly message: string | undefined;
+}
+
+/** Runs a property within time limits, and returns its result instead of throwing a failure. */
+export async function checkWithin<Ts>(
+  property: fc.Property<Ts>,
+  parameters: fc.Parameters<Ts>,
+  limits: TimeLimits,
+): Promise<Checked<Ts>> {
+  const results: fc.RunDetails<Ts>[] = [];
+  const keepResult: fc.Plugin<Ts> = () => ({
+    onAllRunsComplete: (each) => void results.push(each),
+  });
+  const message = await fc
+    .assert(property, { ...parameters, plugins: [interruptAt(limits), keepResult] })
+    .then(
+      () => undefined,
+      (error: unknown) => {
+        if (!results[0]?.failed) throw error;
+        return messageOf(error);
+      },
+    );
+  const [result = assert.fail("fast-check reported no result")] = results;
+  return { ...result, message };
+}
+
 /**
  * Interrupts a property at the first of these limits. The runner's timeout would report neither the
  * seed nor a failure that is still being shrunk.
  */
-export function interruptAt<Ts>({ totalMs, caseMs, shrinkMs }: TimeLimits): fc.Plugin<Ts> {
+function interruptAt<Ts>({ totalMs, caseMs, shrinkMs }: TimeLimits): fc.Plugin<Ts> {
   return () => {
     const endsAt = now() + totalMs;
     let shrinksUntil = Number.POSITIVE_INFINITY;
@@ -31,10 +61,10 @@ export function interruptAt<Ts>({ totalMs, caseMs, shrinkMs }: TimeLimits): fc.P
       return outcome;
     };
     return {
-      decorateRun: (run) => (value) => {
+      decorateRun: (run) => (value, context) => {
         const leftMs = endsAt - now();
         if (leftMs <= 0 || now() >= shrinksUntil) return createInterruption();
-        const outcome = run(value);
+        const outcome = run(value, context);
         if (!(outcome instanceof Promise)) return noteFailure(outcome);
         return interruptAfter(Math.min(leftMs, caseMs), outcome.then(noteFailure));
       },

@@ -76,11 +76,10 @@ async function runPlan(subject: Subject, number: number, plan: Plan): Promise<Su
   }
 }
 
-/** This is asynchronous because `fc.sample` returns a promise in fast-check 5. */
 async function drawPlans(subject: Subject, seed: number, count: number): Promise<readonly Plan[]> {
   checkInputs(subject);
   // By default, fast-check makes the first cases small, and these would find little.
-  return fc.sample(generatePlans(subject), { seed, numRuns: count, unbiased: true });
+  return fc.sample(fc.noBias(generatePlans(subject)), { seed, numRuns: count });
 }
 
 function checkInputs(subject: Subject): void {

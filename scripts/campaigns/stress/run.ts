@@ -166,7 +166,7 @@ class Stress {
   }
 
   async #passUntil(ms: number): Promise<void> {
-    for (let left = 1; left > 0; ) {
+    for (let left = 1; left > 0;) {
       this.#nodes.checkNodes();
       left = ms - this.#seconds() * 1_000;
       await delay(Math.max(0, Math.min(left, 250)));

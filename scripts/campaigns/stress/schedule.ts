@@ -172,7 +172,7 @@ export function drawSchedule(scenario: string, seed: number, seconds: number): S
   const draw = SCENARIOS.get(scenario);
   const prng = createPrng(seed);
   const faults: Fault[] = [];
-  for (let atMs = FIRST_MS; draw !== undefined; ) {
+  for (let atMs = FIRST_MS; draw !== undefined;) {
     const forMs = 1_000 + prng.below(5_000);
     const end = atMs + forMs + QUIET_MS;
     if (end > seconds * 1_000) break;

@@ -6,12 +6,7 @@ import type { Timers } from "../../lib/platform/timers.ts";
 
 /** The work whose failures a node reports, as its messages name it. */
 export type Operation =
-  | "append()"
-  | "read()"
-  | "loadSnapshot()"
-  | "trim()"
-  | "a snapshot"
-  | "a round trip";
+  "append()" | "read()" | "loadSnapshot()" | "trim()" | "a snapshot" | "a round trip";
 
 /** The minimum interval between two warnings about one operation. */
 const WARNING_MS = 10_000;

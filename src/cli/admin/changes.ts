@@ -148,7 +148,7 @@ export async function requestChange(
   const deadline = cluster.now() + cluster.timeoutMs;
   let problem = "the timeout expired before a request was sent";
   let mayHaveChanged = false;
-  for (let address = others.shift(); cluster.now() < deadline; ) {
+  for (let address = others.shift(); cluster.now() < deadline;) {
     let answer: Answer | undefined;
     const at = address ?? "";
     let isSent = false;

@@ -75,7 +75,7 @@ export class Load {
    * would be refused as well.
    */
   async keepCalling(call: () => Promise<unknown>): Promise<void> {
-    for (let calledAt = performance.now(); this.#phase !== "ending"; ) {
+    for (let calledAt = performance.now(); this.#phase !== "ending";) {
       try {
         await call();
       } catch (error) {

@@ -1,4 +1,5 @@
 /** Validates the files and directories that the user specifies, and reads files in chunks. */
+import type { Stats } from "node:fs";
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { basename } from "node:path";
@@ -26,7 +27,7 @@ export async function checkDataDir(directory: string): Promise<void> {
 }
 
 /** @throws ExitError with `EXIT.usage` if `path` does not exist. */
-export async function statInput(path: string): ReturnType<typeof stat> {
+export async function statInput(path: string): Promise<Stats> {
   return stat(path).catch((error: unknown) => {
     throw isErrno(error, "ENOENT") ? usageError(`${path} does not exist`) : error;
   });

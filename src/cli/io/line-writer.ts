@@ -115,7 +115,7 @@ export class LineWriter {
 
   /** Writes up to about `bytesMax` bytes. Returns whether the buffer is now empty. */
   #flush(bytesMax: number): boolean {
-    for (let left = bytesMax; left > 0; ) {
+    for (let left = bytesMax; left > 0;) {
       const isRest = this.#rest.length > 0;
       const isGap = !isRest && this.#gap > 0 && this.#gapLine !== undefined;
       let bytes = this.#first?.line;

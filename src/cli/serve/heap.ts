@@ -1,10 +1,5 @@
 /** Tunes V8's garbage collector in a server process. The library leaves this to the application. */
-import {
-  constants,
-  type NodeGCPerformanceDetail,
-  type PerformanceEntry,
-  PerformanceObserver,
-} from "node:perf_hooks";
+import { constants, type PerformanceEntry, PerformanceObserver } from "node:perf_hooks";
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 
 const FLAG = "--heap-growing-percent";
@@ -33,6 +28,6 @@ export function growingPercent(heapBytes: number): number {
 }
 
 function isMajorCollection(collection: PerformanceEntry): boolean {
-  const { detail } = collection as { readonly detail?: NodeGCPerformanceDetail };
+  const { detail } = collection as { readonly detail?: { readonly kind: number } };
   return detail?.kind === constants.NODE_PERFORMANCE_GC_MAJOR;
 }

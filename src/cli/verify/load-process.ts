@@ -26,5 +26,5 @@ process.once("message", (plan: LoadPlan) => {
   void runLoad(plan, (call) => calls.push(call), over.signal)
     .then(() => clearInterval(timer))
     .then(report)
-    .then(() => process.disconnect());
+    .then(() => process.disconnect?.());
 });

@@ -30,7 +30,7 @@ export async function runLoad(
   await Promise.all(
     names.map(async (name) => {
       const caller = new Caller({ name, endpoints, tls, token, timeoutMs, record });
-      for (let at = performance.now(); ; ) {
+      for (let at = performance.now(); ;) {
         // A caller does not catch up after a call that took longer than its interval.
         const intervalMs = (2_000 * Math.random() * plan.callers) / plan.callsPerSecond;
         at = Math.max(at + intervalMs, performance.now());

@@ -184,7 +184,7 @@ export function openTunnel(
 /** Parses the proxy's response. `bytes` is everything received since the request was sent. */
 export function readConnectAnswer(bytes: Buffer): ConnectAnswer {
   const head = bytes.toString("latin1", 0, ANSWER_MAX);
-  for (let start = 0; ; ) {
+  for (let start = 0; ;) {
     const end = head.indexOf("\r\n\r\n", start);
     const [line = ""] = head.slice(start, end === -1 ? undefined : end).split("\r\n", 1);
     if (end === -1) {

@@ -83,11 +83,7 @@ export interface FormedMessage {
 
 /** A message exchanged while a cluster is being formed (rule I7). */
 export type FormingMessage =
-  | FormHelloMessage
-  | FormPledgeMessage
-  | PledgedMessage
-  | ConflictMessage
-  | FormedMessage;
+  FormHelloMessage | FormPledgeMessage | PledgedMessage | ConflictMessage | FormedMessage;
 
 const listedNodes: Shape<readonly ListedNode[]> = list(
   record<ListedNode>({ id: nodeIdShape, address: addressShape }),

@@ -200,7 +200,7 @@ function readMessages(bytes: Uint8Array): MessagesFrame | undefined {
   let unfinished = false;
   const head = readVarint(bytes, 1);
   if (head === undefined || head.at + head.value !== bytes.length) return undefined;
-  for (let at = head.at; at < bytes.length; ) {
+  for (let at = head.at; at < bytes.length;) {
     const length = readVarint(bytes, at + 1);
     if (length === undefined) return undefined;
     if (bytes[at] === Tag.UNFINISHED && length.value === 1 && !unfinished) {

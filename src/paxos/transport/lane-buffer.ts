@@ -68,7 +68,7 @@ export class LaneBuffer {
     const checksums: number[] = [];
     let room = FRAME_BYTES;
     let taken = 0;
-    for (let head = first; head?.type === "message" && room > PART_OVERHEAD; ) {
+    for (let head = first; head?.type === "message" && room > PART_OVERHEAD;) {
       const to = Math.min(head.length, head.sent + room - PART_OVERHEAD);
       const part = to - head.sent;
       parts.push(part === head.length ? head.pieces : sliceOf(head.pieces, head.sent, to));

@@ -64,13 +64,7 @@ export type MakeLogs = (machineOf: (node: number) => StateMachine) => Promise<Lo
  * `LogsUnderTest`.
  */
 export type LogPower =
-  | "followers"
-  | "depose"
-  | "isolate"
-  | "restart"
-  | "compact"
-  | "loseReply"
-  | "refuses";
+  "followers" | "depose" | "isolate" | "restart" | "compact" | "loseReply" | "refuses";
 
 /** The reason why a test cannot run on these logs. */
 export class MissingPower extends AssertionError {

@@ -2,7 +2,7 @@
 import type { Socket } from "node:net";
 import { gzipSync } from "node:zlib";
 import { status } from "@grpc/grpc-js";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import {
   addressOf,
@@ -538,7 +538,7 @@ const anyBytes = fc.oneof(
 
 property(
   "arbitrary request bytes neither cause a server error nor stop the server",
-  fc.asyncProperty(anyBytes, async (bytes) => {
+  fc.property(anyBytes, async (bytes) => {
     const replies = await Promise.all(
       METHODS.map(async (method) => ({ method, ...(await served.client.send(method, bytes)) })),
     );

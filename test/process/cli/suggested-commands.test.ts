@@ -2,7 +2,7 @@
 import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterEach, expect, test } from "vitest";
 import { quoteForShell } from "../../../src/lib/base/shell.ts";
 import { COMMAND, Processes } from "../../support/processes/server-process.ts";

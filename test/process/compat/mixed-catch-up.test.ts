@@ -74,7 +74,7 @@ test.each(
       [...running.values()].find((node) => node.status().role === "leader"),
     );
   const apply = async (count: number) => {
-    for (const end = applied.length + count; applied.length < end; ) {
+    for (const end = applied.length + count; applied.length < end;) {
       const text = `command ${applied.length}`;
       const outcome = await (await findLeader()).propose(Buffer.from(text));
       if (outcome.type === "applied") applied.push(text);

@@ -124,7 +124,7 @@ async function compactedThrough(node: LogProcess): Promise<number> {
 
 async function compactions(node: LogProcess, count: number, load: Load): Promise<void> {
   let seen = await compactedThrough(node);
-  for (let each = 0; each < count; ) {
+  for (let each = 0; each < count;) {
     await load.more(50);
     const now = await compactedThrough(node);
     if (now > seen) each += 1;

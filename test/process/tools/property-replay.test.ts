@@ -15,7 +15,7 @@ const SUPPORT = "./support";
 
 /** Most values do not shrink, so only the same case gives the same counterexample. */
 const FAILING_PROPERTIES = `
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe } from "vitest";
 import { property } from "${SUPPORT}/property.ts";
 import { nightlyOnly } from "${SUPPORT}/seeds.ts";

@@ -6,7 +6,7 @@
  * - A refusal is not stored.
  * - A restore keeps a claim exactly if it keeps the call.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import {
   command,

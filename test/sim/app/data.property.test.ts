@@ -2,7 +2,7 @@
  * Indexes, scans and the feed in the application simulation. Each start of a node declares other
  * indexes and another retention.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import {
   type AppNode,
@@ -252,7 +252,7 @@ const afterRuns = reached.require(20, ["kill", "partition", "garble", "app/befor
 
 property(
   "every index equals its table, and so does a scan plus the feed after its cursor",
-  fc.asyncProperty(
+  fc.property(
     // A smaller case has other timings and releases, so shrinking rarely keeps a failure.
     fc.noShrink(
       fc.noBias(

@@ -1,6 +1,6 @@
 /** `eraseWithinDays`, checked by searching every file of the nodes and their archives. */
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { type NodeOptions, resolveOptions } from "../../../src/app/node/options.ts";
 import { listIfExists } from "../../../src/lib/disk/disk.ts";
@@ -56,7 +56,7 @@ test.each([0, ...nightlyOnly(7_000, 14_000, 20_000)])(
 
 property(
   "a value overwritten at any time is erased from an idle node, and its consumer continues",
-  fc.asyncProperty(fc.noShrink(fc.nat(20_000)), (afterMs) => checkErasure(1, afterMs)),
+  fc.property(fc.noShrink(fc.nat(20_000)), (afterMs) => checkErasure(1, afterMs)),
   { runs: 1 },
 );
 

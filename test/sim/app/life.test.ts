@@ -2,7 +2,7 @@
  * Simulates an application's whole life cycle. `npm run life` runs more seeds. Add a scenario to
  * `test/unit/app` for each failure found, because a seed's run changes with the timing.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { MARKS } from "../../support/life/marks.ts";
 import { type Action, drawRestores, simulateLife } from "../../support/life/simulation.ts";
@@ -61,7 +61,7 @@ const seeds = fc.noShrink(fc.noBias(fc.integer({ min: 1, max: 1_000_000 })));
 for (const [name, actions] of DISASTERS) {
   property(
     name,
-    fc.asyncProperty(seeds, async (seed) => {
+    fc.property(seeds, async (seed) => {
       await simulateLife(seed, actions);
     }),
     { runs: isNightly ? 4 : 1 },
@@ -73,7 +73,7 @@ const reached = new Reached();
 
 property(
   "without an acceptance, a restore repeats no number and loses no order that its files know",
-  fc.asyncProperty(seeds, async (seed) => {
+  fc.property(seeds, async (seed) => {
     for (const mark of (await simulateLife(seed, drawRestores(seed))).reached) reached.note(mark);
   }),
   {

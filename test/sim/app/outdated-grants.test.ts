@@ -1,5 +1,5 @@
 /** Numbers, timestamps and fencing tokens of a cluster whose data has returned to an old copy. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import { HOUR_MS } from "../../../src/lib/platform/format.ts";
@@ -125,7 +125,7 @@ test("a restart with a hung archive delays no renewal, and raises nothing", asyn
 
 property(
   "a rollback repeats no number, and timestamps and tokens rise within one lease of the clock",
-  fc.asyncProperty(
+  fc.property(
     fc.record({
       seed: fc.integer({ min: 1, max: 1_000_000 }),
       nodes: fc.constantFrom(1, 3),

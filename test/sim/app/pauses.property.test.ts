@@ -1,5 +1,5 @@
 /** Migrations and slow commands must neither prevent an election nor block most of the time. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { defineMachine, type State, table } from "../../../src/app/index.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
@@ -92,7 +92,7 @@ test.each([137, ...nightlyOnly(400, 700, 900)])(
 
 property(
   "a connected majority elects a leader within a bound",
-  fc.asyncProperty(
+  fc.property(
     fc.record({
       seed: fc.nat(),
       nodes: fc.constantFrom(4, 5),

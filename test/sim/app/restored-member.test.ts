@@ -1,5 +1,5 @@
 /** M10: node 1 is restored from a backup, whatever the state of the other nodes. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { readBackup } from "../../../src/app/archive/backup.ts";
 import { defineMachine } from "../../../src/app/index.ts";
@@ -27,7 +27,7 @@ const peerState = fc.constantFrom("running", "stopped", "silent", "empty", "dril
 
 property(
   "M10: a restored node is refused if and only if an old node answers, and stops no running node",
-  fc.asyncProperty(
+  fc.property(
     fc.record({
       seed: fc.nat(),
       states: fc.tuple(peerState, peerState),

@@ -1,5 +1,5 @@
 /** If the status says that some nodes may fail, the cluster must survive their failure. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { NodeResponse } from "../../../src/cli/remote/leader-calls.ts";
 import { readCluster } from "../../../src/cli/status/health.ts";
@@ -71,53 +71,50 @@ const afterRuns = reached.require(40, [
 
 property(
   "if the verdict says that nodes may fail, the others grant, and after the faults it returns to ok",
-  fc.asyncProperty(
-    fc.noBias(anyCase),
-    async ({ seed, nodes, learners, faults, unasked, victims }) => {
-      await using cluster = await start(seed, nodes);
-      const ids = listLeaderFirst(cluster);
-      const pick = (rank: number) => ids[rank % nodes] ?? expect.fail();
-      const demoted = ids.slice(nodes - learners);
-      await changeRoles(cluster, "demote", demoted);
-      const ends = faults.map(([name, rank, offset]) =>
-        FAULTS[name](cluster, pick(rank), pick(rank + 1 + (offset % (nodes - 1)))),
-      );
-      await cluster.pass(LASTED_MS);
+  fc.property(fc.noBias(anyCase), async ({ seed, nodes, learners, faults, unasked, victims }) => {
+    await using cluster = await start(seed, nodes);
+    const ids = listLeaderFirst(cluster);
+    const pick = (rank: number) => ids[rank % nodes] ?? expect.fail();
+    const demoted = ids.slice(nodes - learners);
+    await changeRoles(cluster, "demote", demoted);
+    const ends = faults.map(([name, rank, offset]) =>
+      FAULTS[name](cluster, pick(rank), pick(rank + 1 + (offset % (nodes - 1)))),
+    );
+    await cluster.pass(LASTED_MS);
 
-      for (const site of cluster.happened.keys()) reached.note(site);
-      expectUnreadyNodesToSayWhy(cluster);
-      const {
-        mayFail = 0,
-        health,
-        summary,
-      } = readStatus(
-        cluster,
-        ids.filter((id) => id !== unasked),
-      );
-      if (health === "degraded") reached.note("a degraded cluster");
-      // The operator stops nodes that work, which is the worst choice.
-      const isFaulty = (id: number) =>
-        demoted.includes(id) || faults.some(([, rank]) => pick(rank) === id);
-      const stopped = [...new Set(victims.map(pick))]
-        .sort((a, b) => Number(isFaulty(a)) - Number(isFaulty(b)))
-        .slice(0, mayFail);
-      for (const id of stopped) cluster.kill(id);
-      if (mayFail > 0) {
-        reached.note("nodes are stopped");
-        const granted = cluster.client({ deadlineMs: 30_000 }).getSeq("invoices");
-        await expect(granted, `"${summary}", and then ${stopped} stopped`).resolves.toMatchObject({
-          start: 0n,
-        });
-      }
+    for (const site of cluster.happened.keys()) reached.note(site);
+    expectUnreadyNodesToSayWhy(cluster);
+    const {
+      mayFail = 0,
+      health,
+      summary,
+    } = readStatus(
+      cluster,
+      ids.filter((id) => id !== unasked),
+    );
+    if (health === "degraded") reached.note("a degraded cluster");
+    // The operator stops nodes that work, which is the worst choice.
+    const isFaulty = (id: number) =>
+      demoted.includes(id) || faults.some(([, rank]) => pick(rank) === id);
+    const stopped = [...new Set(victims.map(pick))]
+      .sort((a, b) => Number(isFaulty(a)) - Number(isFaulty(b)))
+      .slice(0, mayFail);
+    for (const id of stopped) cluster.kill(id);
+    if (mayFail > 0) {
+      reached.note("nodes are stopped");
+      const granted = cluster.client({ deadlineMs: 30_000 }).getSeq("invoices");
+      await expect(granted, `"${summary}", and then ${stopped} stopped`).resolves.toMatchObject({
+        start: 0n,
+      });
+    }
 
-      for (const end of ends) if (typeof end === "function") end();
-      await cluster.heal();
-      await changeRoles(cluster, "promote", demoted);
-      await waitUntilOk(cluster);
-      expect(readStatus(cluster).mayFail).toBe(nodes === 5 ? 2 : 1);
-      expect(cluster.faults).toEqual([]);
-    },
-  ),
+    for (const end of ends) if (typeof end === "function") end();
+    await cluster.heal();
+    await changeRoles(cluster, "promote", demoted);
+    await waitUntilOk(cluster);
+    expect(readStatus(cluster).mayFail).toBe(nodes === 5 ? 2 : 1);
+    expect(cluster.faults).toEqual([]);
+  }),
   { runs: 40, timeoutMs: 300_000, afterRuns },
 );
 

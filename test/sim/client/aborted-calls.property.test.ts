@@ -1,5 +1,5 @@
 /** Real clients that abort calls at random, on a simulated cluster with room for few sessions. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { OracleClient } from "../../../src/client/oracle-client.ts";
 import { OracleError } from "../../../src/lib/base/errors.ts";
@@ -21,7 +21,7 @@ let abortedInFlight = 0;
 
 property(
   "no client starves, and no number or error.claim is answered twice",
-  fc.asyncProperty(
+  fc.property(
     fc.nat(),
     fc.integer({ min: 1, max: 6 }),
     fc.constantFrom("log" as const, "file" as const),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   type LeaseReport,
@@ -21,7 +21,7 @@ for (const { keeps, length, ttls, faults, quickRuns, runs } of SETUPS) {
   const reports: LeaseReport[] = [];
   property(
     `with a ${keeps} and ${length} leases, exclusive holders never overlap, and tokens rise`,
-    fc.asyncProperty(
+    fc.property(
       fc.noShrink(fc.noBias(fc.nat())),
       fc.constantFrom<number[]>(...ttls),
       async (seed, ttlMs) => {

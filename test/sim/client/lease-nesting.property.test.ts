@@ -1,5 +1,5 @@
 /** A function cannot wait for its own lease, but calls that only resemble that one succeed. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { FailoverCluster } from "../../../src/testing/failover/cluster.ts";
 import { property } from "../../support/property.ts";
@@ -18,7 +18,7 @@ const call = fc.record({
 
 property(
   "a call fails immediately if an enclosing function still holds its name, and otherwise runs",
-  fc.asyncProperty(fc.array(call, { minLength: 2, maxLength: 5 }), async (calls) => {
+  fc.property(fc.array(call, { minLength: 2, maxLength: 5 }), async (calls) => {
     await using cluster = await FailoverCluster.start({ keeps: "file", nodes: 1 });
     const clients = [cluster.client(), cluster.client()] as const;
     const held = new Set<string>();

@@ -3,7 +3,7 @@
  * snapshots, crash, close and change leaders. `verdicts/run.ts` states what callers are promised, and
  * `verdicts/history.ts` states the published limits.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { property } from "../../support/property.ts";
 import { anyCase } from "./verdicts/cases.ts";
@@ -27,7 +27,7 @@ const counts = new Map<string, number>();
 
 property(
   "a check that differs stops a node before it changes or repeats a number",
-  fc.asyncProperty(anyCase, async (drawn) => {
+  fc.property(anyCase, async (drawn) => {
     for (const branch of await runCase(drawn)) counts.set(branch, (counts.get(branch) ?? 0) + 1);
   }),
   { runs: RUNS, quickRuns: QUICK_RUNS, afterRuns: checkCoverage },

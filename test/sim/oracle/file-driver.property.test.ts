@@ -1,6 +1,6 @@
 /** The file driver is compared with a state machine in memory, while any disk operation can fail. */
 import assert from "node:assert/strict";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Epoch } from "../../../src/lib/base/epoch.ts";
 import type { ConsensusDriver } from "../../../src/oracle/driver.ts";
 import { fileDriver } from "../../../src/oracle/drivers/file.ts";
@@ -31,7 +31,7 @@ const anyProcess = fc.record({
 
 property(
   "a restart recovers every acknowledged commit, and all or none of a commit with an unknown outcome",
-  fc.asyncProperty(fc.array(anyProcess, { maxLength: 8 }), async (processes) => {
+  fc.property(fc.array(anyProcess, { maxLength: 8 }), async (processes) => {
     const expected = new Expected();
     let disk = new FaultyDisk();
     for (const { commits, faults, baseDelay, isClosed } of processes) {
@@ -60,7 +60,7 @@ property(
 
 property(
   "a base of several parts keeps the commits that arrive while it is written",
-  fc.asyncProperty(
+  fc.property(
     fc.array(fc.constantFrom(1, 990, 1_010), { minLength: 4, maxLength: 6 }),
     fc.constantFrom(0, 20, 60),
     async (sizes, baseDelay) => {

@@ -3,7 +3,7 @@
  * before each disk operation in turn. The two programs can never both serve, and no number is
  * granted twice or skipped.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { createPrng } from "../../../src/lib/base/prng.ts";
 import type { DirectoryLock } from "../../../src/lib/disk/disk.ts";
@@ -98,7 +98,7 @@ async function grantOurs(
 
 property(
   "an interrupted take-over leaves at most one program able to serve, and the next start finishes it",
-  fc.asyncProperty(fc.noShrink(fc.nat()), interruptEachOperation),
+  fc.property(fc.noShrink(fc.nat()), interruptEachOperation),
   { runs: 1 },
 );
 

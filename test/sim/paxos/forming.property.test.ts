@@ -5,7 +5,7 @@
  * always hold. In the end all faults are repaired, and the nodes must form a cluster or report why
  * they cannot.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import type { NodeId } from "../../../src/lib/base/ids.ts";
 import { VOTERS_MAX } from "../../../src/paxos/core/model/configuration.ts";

@@ -2,7 +2,7 @@
  * Real nodes serve concurrent callers while their disks, links and processes fail. The protocol is
  * the subject of `replica-commands`. This property checks the runtime around it.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { property } from "../../support/property.ts";
 import { isNightly } from "../../support/seeds.ts";
@@ -22,7 +22,7 @@ const reached = new Set<string>();
 
 property(
   "a node has evidence for each answer and each vote, and loses no applied command",
-  fc.asyncProperty(anyCase, async (drawn) => {
+  fc.property(anyCase, async (drawn) => {
     for (const branch of await runCase(drawn)) reached.add(branch);
   }),
   {

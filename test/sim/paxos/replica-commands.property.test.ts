@@ -17,7 +17,7 @@
  * (I2). They do not reach a staged entry that contradicts another promiser's fact (P6), or a sync
  * that arrives while a deposed leader downloads a snapshot from before its open proposals (D4).
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { property } from "../../support/property.ts";
 import { anyCase, runCase } from "./replica-commands/cases.ts";
 import { Coverage } from "./replica-commands/coverage.ts";

@@ -23,7 +23,7 @@ export function withoutSessions(transport: Transport): Transport {
 
 /** Refuses `OpenSession` as unimplemented, and passes all other requests to `handle`. */
 export function onRequest(server: Http2Server, handle: (stream: ServerHttp2Stream) => void): void {
-  server.on("stream", (stream, headers) => {
+  server.on("stream", (stream: ServerHttp2Stream, headers) => {
     if (!String(headers[":path"]).endsWith("/OpenSession")) return handle(stream);
     const answer = { ":status": 200, "content-type": "application/grpc" };
     stream.respond({ ...answer, "grpc-status": status.UNIMPLEMENTED }, { endStream: true });

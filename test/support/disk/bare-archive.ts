@@ -38,7 +38,7 @@ export async function appendFeed(
     const after = end ?? buffer.oldest;
     const copier = new FeedCopier(buffer, writer, after);
     if (end === undefined) await writer.append({ seed, after, items: [] });
-    for (let isLast = false; !isLast; ) {
+    for (let isLast = false; !isLast;) {
       isLast = signal.aborted;
       const { position } = copier.capture();
       await copier.flush();

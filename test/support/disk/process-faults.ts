@@ -1,5 +1,5 @@
 /** Generated faults of one process on a faulty disk. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { OracleError } from "../../../src/lib/base/errors.ts";
 import { createPrng } from "../../../src/lib/base/prng.ts";
 import { type FaultyDisk, systemError } from "../../../src/testing/faulty-disk.ts";

@@ -10,7 +10,7 @@ const BLOCK = 512;
  */
 export function unpack(archive: string, directory: string): void {
   const tar = gunzipSync(readFileSync(archive));
-  for (let at = 0; at < tar.length && tar[at] !== 0; ) {
+  for (let at = 0; at < tar.length && tar[at] !== 0;) {
     const field = (offset: number, length: number): string =>
       tar.toString("utf8", at + offset, at + offset + length).replace(/\0.*/s, "");
     const name = field(0, 100);

@@ -1,5 +1,5 @@
 /** Generates commands, outcomes and changes of claims and sessions, as `oracle-values.ts` does. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { epoch } from "../../../src/lib/base/epoch.ts";
 import type { ClaimChange } from "../../../src/oracle/rules/claims/claim.ts";
 import type {

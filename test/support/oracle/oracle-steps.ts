@@ -2,7 +2,7 @@
  * Random sequences of commands for an oracle. Each step is relative to the current state, so that
  * limits, fences and deadlines are hit often.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { type Epoch, epoch } from "../../../src/lib/base/epoch.ts";
 import { unreachable } from "../../../src/lib/base/invariant.ts";
 import type { BlockRequest } from "../../../src/oracle/rules/blocks.ts";

@@ -2,7 +2,7 @@
  * Generates every command, outcome and change that the types allow, also those that no machine
  * would produce.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { type Epoch, epochFromParts } from "../../../src/lib/base/epoch.ts";
 import type { GroupOutcome } from "../../../src/oracle/rules/blocks.ts";
 import type { OracleCommand, OracleOutcome } from "../../../src/oracle/rules/command.ts";

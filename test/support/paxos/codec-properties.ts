@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import type { Codec } from "../../../src/lib/base/encoding/shape.ts";
 import { fromHex, toHex } from "../decoding.ts";
@@ -12,7 +12,7 @@ export function listCodecProperties<T>(
   what: string,
   codec: Codec<T>,
   any: fc.Arbitrary<T>,
-): readonly (readonly [string, fc.IProperty<unknown>])[] {
+): readonly (readonly [string, fc.Property<unknown>])[] {
   return [
     [
       `${what} is decoded as it was encoded, and equal values have equal bytes`,

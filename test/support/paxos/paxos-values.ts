@@ -3,7 +3,7 @@
  * for those that no replica would ever send.
  */
 import { isDeepStrictEqual } from "node:util";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Codec } from "../../../src/lib/base/encoding/shape.ts";
 import type { NodeId, Slot } from "../../../src/lib/base/ids.ts";
 import { invariant } from "../../../src/lib/base/invariant.ts";

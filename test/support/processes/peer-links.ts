@@ -163,7 +163,7 @@ class Opening {
   /** Consumes the next chunk, and returns the hello once it is complete. */
   read(bytes: Buffer): HelloFrame | undefined {
     this.#bytes = Buffer.concat([this.#bytes, bytes]);
-    for (let at = PREFACE_BYTES; at + FRAME_HEAD_BYTES <= this.#bytes.length; ) {
+    for (let at = PREFACE_BYTES; at + FRAME_HEAD_BYTES <= this.#bytes.length;) {
       const end = at + FRAME_HEAD_BYTES + this.#bytes.readUIntBE(at, 3);
       if (end > this.#bytes.length) return undefined;
       if (this.#bytes[at + 3] === DATA) {

@@ -1,5 +1,5 @@
 /** Generated commands that make every kind of change that a store must keep. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Epoch } from "../../../src/lib/base/epoch.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";

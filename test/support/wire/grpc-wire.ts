@@ -186,7 +186,7 @@ export class ConnectedPair {
   exchange(): { readonly fromClient: number; readonly fromServer: number } {
     let fromClient = 0;
     let fromServer = 0;
-    for (let isAny = true; isAny; ) {
+    for (let isAny = true; isAny;) {
       const asked = concatenate(this.client.http.take());
       this.server.http.receive(asked);
       const answered = concatenate(this.server.http.take());

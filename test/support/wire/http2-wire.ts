@@ -37,7 +37,7 @@ export function frame(
 /** Parses `octets`, which must consist of complete frames. */
 export function framesIn(octets: Uint8Array): readonly Frame[] {
   const frames: Frame[] = [];
-  for (let at = 0; at < octets.length; ) {
+  for (let at = 0; at < octets.length;) {
     const length = uint32(octets, at) >>> 8;
     invariant(at + 9 + length <= octets.length, "frames are written whole", { at, length });
     frames.push({

@@ -3,7 +3,7 @@
  * form, on which our decoder is compared with it.
  */
 import { isDeepStrictEqual } from "node:util";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { invariant } from "../../../src/lib/base/invariant.ts";
 import { type HeaderList, HpackDecoder, HpackError } from "../../../src/lib/http2/hpack/decoder.ts";
 import type { Field } from "../../../src/lib/http2/hpack/field.ts";

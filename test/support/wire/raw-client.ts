@@ -14,14 +14,7 @@ import {
 } from "@grpc/grpc-js";
 
 export type Value =
-  | number
-  | bigint
-  | string
-  | boolean
-  | Uint8Array
-  | Fields
-  | readonly Value[]
-  | undefined;
+  number | bigint | string | boolean | Uint8Array | Fields | readonly Value[] | undefined;
 export interface Fields {
   readonly [name: string]: Value;
 }

@@ -1,6 +1,6 @@
 /** The leader's choice of a version and its commands, for any reports of the members. */
 import assert from "node:assert/strict";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { planActivation } from "../../../src/app/releases/activation.ts";
 import { property } from "../../support/property.ts";
 import { Reached } from "../../support/reached.ts";

@@ -1,6 +1,6 @@
 /** Which `AsyncLocalStorage` store each callback sees, when requests import, start and call. */
 import { AsyncLocalStorage } from "node:async_hooks";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import type { StateMachine } from "../../../src/log.ts";
 

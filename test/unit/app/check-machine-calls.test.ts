@@ -1,6 +1,6 @@
 /** The second argument of an invariant, which describes the last call. */
 import assert from "node:assert/strict";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, expectTypeOf, test } from "vitest";
 import { z } from "zod";
 import { command, defineMachine, table } from "../../../src/app/index.ts";

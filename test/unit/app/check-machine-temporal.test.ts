@@ -1,5 +1,5 @@
 /** The test kit replaces the clock of `Temporal.Now`. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterEach, expect, test, vi } from "vitest";
 import { defineMachine } from "../../../src/app/index.ts";
 import { runIn, SECOND, START_MS } from "../../../src/testing/environment.ts";

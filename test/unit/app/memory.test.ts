@@ -1,5 +1,5 @@
 /** The limit of the state's size, in virtual time. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { defineMachine, type Table, table } from "../../../src/app/index.ts";
 import { type LogFields, silentLogger } from "../../../src/lib/base/logger.ts";

@@ -1,5 +1,5 @@
 /** The rule for new sequence keys in commands and compound entries, on a simulated cluster. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { defineMachine } from "../../../src/app/index.ts";
 import { takeBlocks } from "../../../src/oracle/blocks.ts";

@@ -1,5 +1,5 @@
 /** A node's calls and the leader's queue. Each outcome is compared with what the node has sent. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { PendingCalls } from "../../../src/app/calls/calls.ts";
 import type { Offer } from "../../../src/app/calls/offer.ts";
@@ -217,7 +217,7 @@ class Run {
 
 property(
   "a node reports an unknown outcome only for a sent call, and no abandoned call starts late",
-  fc.asyncProperty(
+  fc.property(
     fc.noBias(
       fc.record({
         steps: fc.array(step, { maxLength: 25, size: "max" }),

@@ -1,5 +1,5 @@
 /** Reads on a replica that lags behind its cluster, and whose barriers are slow or fail. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { Reads } from "../../../src/app/calls/reads.ts";
 import { OracleError } from "../../../src/lib/base/errors.ts";
@@ -24,7 +24,7 @@ const step = fc.oneof(
 
 property(
   "a read sees every entry that was decided before it began, and no unfinished migration",
-  fc.asyncProperty(fc.noBias(fc.array(step, { maxLength: 40, size: "max" })), async (steps) => {
+  fc.property(fc.noBias(fc.array(step, { maxLength: 40, size: "max" })), async (steps) => {
     const timers = new IdleTimers();
     const pass = (ms: number) => new Promise<void>((resolve) => timers.after(ms, resolve));
     let decided = 0;

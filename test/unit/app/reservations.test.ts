@@ -1,5 +1,5 @@
 /** A sequence that commands use refuses clients, on the Paxos log and on a host's log. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { defineMachine, table } from "../../../src/app/index.ts";
 import type { OracleClient } from "../../../src/client/index.ts";
@@ -172,7 +172,7 @@ const request = fc.record({
 
 property(
   "no client takes a number after the first command's, even while that command is in flight",
-  fc.asyncProperty(
+  fc.property(
     fc.constantFrom("paxos", "host"),
     fc.constantFrom(0, 1, 10),
     fc.array(request, { minLength: 1, maxLength: 8 }),

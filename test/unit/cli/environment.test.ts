@@ -1,5 +1,5 @@
 /** TSORACLE_ environment variables, including those that Kubernetes sets for services. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { createProgram, runCommand } from "../../../src/cli/main.ts";
 import { unknownVariables } from "../../../src/cli/options/config.ts";

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterEach, beforeEach, expect, vi } from "vitest";
 import { LineWriter, WAITING_BYTES_MAX } from "../../../src/cli/io/line-writer.ts";
 import { property } from "../../support/property.ts";

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { reachesLeader } from "../../../src/cli/remote/endpoint-order.ts";
 import type { NodeResponse } from "../../../src/cli/remote/leader-calls.ts";

@@ -1,5 +1,5 @@
 import { parse } from "csv-parse/sync";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { findRow } from "../../../src/cli/tables/find-row.ts";
 import { type CsvOptions, formatCsv } from "../../../src/cli/tables/formats.ts";

@@ -1,5 +1,5 @@
 import type { status } from "@grpc/grpc-js";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
 import type { SequenceOptions } from "../../../src/client/sequences/options.ts";
@@ -152,7 +152,7 @@ type Life = typeof anyLife extends fc.Arbitrary<infer T> ? T : never;
 
 property(
   "whatever the nodes do, every call ends in time with a correct result",
-  fc.asyncProperty(anyLife, checkLife),
+  fc.property(anyLife, checkLife),
   { quickRuns: 100 },
 );
 
@@ -166,7 +166,7 @@ const FAILURES: readonly Conduct[] = [
 
 property(
   "after any failed attempt, a write is not repeated unsafely or wrongly reported as not applied",
-  fc.asyncProperty(anyConduct, async (second) => {
+  fc.property(anyConduct, async (second) => {
     for (const first of FAILURES) {
       for (const type of ["seq", "seqs", "acquire", "renew", "release"] as const) {
         await checkAttempts({ type }, [first, second], false);

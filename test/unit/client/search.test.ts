@@ -1,5 +1,5 @@
 import { status } from "@grpc/grpc-js";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ClientMetrics } from "../../../src/client/metrics.ts";
 import { type Leader, LeaderCache } from "../../../src/client/routing/leader-cache.ts";

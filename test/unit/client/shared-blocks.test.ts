@@ -1,6 +1,6 @@
 /** Compares the results of `getSeq` calls that share a request with what the nodes granted. */
 import { status } from "@grpc/grpc-js";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Transport } from "../../../src/client/connection/transport.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
@@ -182,7 +182,7 @@ const anyTurns = fc.array(
 
 property(
   "callers that share requests get distinct values, and any lost value is reported as an unknown outcome",
-  fc.asyncProperty(anyScript, anyTurns, async (script, turns) => {
+  fc.property(anyScript, anyTurns, async (script, turns) => {
     const { world, ask } = createWorld(script, ["a:1", "b:1"]);
     const calls: Call[] = [];
     for (const { at, callers } of turns) {

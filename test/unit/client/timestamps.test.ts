@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { Timestamps } from "../../../src/client/index.ts";
 import { LOGICAL_MAX, PHYSICAL_MS_MAX, timestamp } from "../../../src/oracle/rules/timestamp.ts";

@@ -1,5 +1,5 @@
 /** The client's check for sequences that go backwards. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { type ClientOptions, OracleClient } from "../../../src/client/index.ts";
 import { KNOWN_KEYS_MAX } from "../../../src/client/sequences/known-sequences.ts";
@@ -64,7 +64,7 @@ const atMs = fc.oneof(fc.nat({ max: 60 }), fc.nat({ max: 4_000 }));
 
 property(
   "no order of calls, retries and responses raises an alarm, and any step back does",
-  fc.asyncProperty(
+  fc.property(
     fc.record({
       sessions: fc.boolean(),
       seed: fc.nat(),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { LeaseShutdown } from "../../../src/client/lease-shutdown.ts";
 import { resolveClientOptions } from "../../../src/client/options.ts";
@@ -412,7 +412,7 @@ const anyAnswer = fc.record({
 
 property(
   "the server holds the lease while the signal is not aborted, whatever happens to renewals, and the bound never goes down",
-  fc.asyncProperty(fc.array(anyAnswer, { maxLength: 20 }), fc.integer(), async (answers, seed) => {
+  fc.property(fc.array(anyAnswer, { maxLength: 20 }), fc.integer(), async (answers, seed) => {
     const { world, hold, isHeldByServer } = leased([
       { answer: "granted", takesMs: createPrng(seed).below(2_000) },
       ...answers,

@@ -2,7 +2,7 @@
  * Compares three machines with three plain maps, over random entries, and their snapshots, intact
  * and damaged.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { type EntryOutcome, entryOutcomeCodec, frameCodec } from "../../../src/envelope/frame.ts";
@@ -76,7 +76,7 @@ property(
 
 property(
   "a snapshot is the state after one entry, whatever is applied while it is read",
-  fc.asyncProperty(
+  fc.property(
     anyEntries,
     anyEntries,
     fc.array(fc.boolean(), { minLength: 6, maxLength: 6 }),
@@ -110,7 +110,7 @@ type Damage = "missing" | "doubled" | "moved" | "later" | "cut" | "foreign";
 
 property(
   "a snapshot with a missing, repeated or misplaced chunk, or one of a newer release, is refused and installs nothing",
-  fc.asyncProperty(
+  fc.property(
     anyEntries,
     fc.constantFrom<Damage>("missing", "doubled", "moved", "later", "cut", "foreign"),
     fc.nat(),

@@ -2,7 +2,7 @@
  * Bytes that different releases exchange: all of them must refuse the same bytes, and stop at the
  * same ones.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   type EntryOutcome,

@@ -1,5 +1,5 @@
 /** Rounds in flight, of any sizes, never drop a change after a stored cursor. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { listBacklogs } from "../../../src/machine/backlog.ts";
 import {

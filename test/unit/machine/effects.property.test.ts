@@ -1,5 +1,5 @@
 /** Rounds from the leader's fork to the replicas, without a log, compared with a model. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { Appender, type Propose } from "../../../src/app/leader/appender.ts";
 import { DefinedMachine } from "../../../src/app/replica/defined-machine.ts";
@@ -161,7 +161,7 @@ test("a command reads the earlier writes of its round after another command has 
 
 property(
   "a round applies entirely on the state that it read, or is void, on every replica",
-  fc.asyncProperty(fc.noBias(fc.array(step, { minLength: 1, maxLength: 6 })), async (steps) => {
+  fc.property(fc.noBias(fc.array(step, { minLength: 1, maxLength: 6 })), async (steps) => {
     const replicas = [createMachine(definition), createMachine(bare)] as const;
     const [leader, follower] = replicas;
     const apply = (entry: MachineEntry) => {
@@ -250,7 +250,7 @@ const reached = new Reached();
 
 property(
   "a round whose append was abandoned applies entirely or not at all, and never mixes with the next",
-  fc.asyncProperty(
+  fc.property(
     fc.noBias(fc.array(anyAppend, { minLength: 2, maxLength: 6 })),
     fc.constantFrom(30, 60, 1_000),
     async (appends, bytes) => {

@@ -1,6 +1,6 @@
 /** The lossless JSON of exports and of calls from other languages. */
 import { deepStrictEqual } from "node:assert";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { formatValue } from "../../../src/machine/json/format.ts";
 import { JSON_BYTES_MAX, parseValue } from "../../../src/machine/json/parse.ts";

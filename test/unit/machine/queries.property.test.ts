@@ -1,5 +1,5 @@
 /** The types of bounds, and pages, in tables and indexes. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { toIndexSpec } from "../../../src/machine/tables/index-view.ts";
 import { compareKeys, type Key } from "../../../src/machine/tables/keys.ts";

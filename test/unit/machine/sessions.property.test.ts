@@ -3,7 +3,7 @@
  * while rounds overlap, end early or are lost, and while snapshots are written and restored.
  */
 import assert from "node:assert/strict";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { OracleError } from "../../../src/lib/base/errors.ts";
 import { decodeValue } from "../../../src/machine/encoding/values.ts";
 import type { Batch, Call, SessionId } from "../../../src/machine/entries.ts";
@@ -344,7 +344,7 @@ function createObstacle({ obstacle, nth }: Obstacle): Partial<ForkParts> {
 
 property(
   "a call runs once and in order whichever batches arrive, and a snapshot has the whole state",
-  fc.asyncProperty(
+  fc.property(
     fc.noBias(fc.array(step, { maxLength: 60, size: "max" })),
     fc.noBias(fc.nat(14)).map((each) => (each === 14 ? LARGE_BYTES : 0)),
     async (steps, resultBytes) => {

@@ -1,6 +1,6 @@
 /** Values and tables, compared with naive models. */
 import { deepStrictEqual } from "node:assert";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { decodeValue, encodeValue } from "../../../src/machine/encoding/values.ts";
 import { compareKeys, type Key } from "../../../src/machine/tables/keys.ts";

@@ -1,6 +1,6 @@
 /** Objects that come from a second copy of the package. */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { z } from "zod";
 import { encodeInput } from "../../../src/app/calls/inputs.ts";

@@ -3,7 +3,7 @@ import { deepStrictEqual } from "node:assert";
 import { execFileSync } from "node:child_process";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { addExtension, Packr } from "msgpackr";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { createCodec, whole } from "../../../src/lib/base/encoding/shape.ts";

@@ -2,7 +2,7 @@
  * Compares the rules, the claim store and the codecs with a naive model. The cases cover log
  * entries of formats 3 to 6, snapshots that are read while commands continue, and the file driver.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { hashString } from "../../../src/lib/base/collections/hash.ts";
 import type { Epoch } from "../../../src/lib/base/epoch.ts";
@@ -228,25 +228,21 @@ function linesOfView(view: OracleView | undefined): string {
 
 property(
   "claims and sessions are answered and stored as in a naive model",
-  fc.asyncProperty(
-    settings,
-    fc.array(step, { maxLength: 40, size: "max" }),
-    async (settings, steps) => {
-      const replicas = new Replicas();
-      await replicas.open();
-      try {
-        for (const [key, first] of Object.entries(FIRST)) {
-          await replicas.apply({ type: "sequence-init", key, first });
-          replicas.model.next.set(key, first);
-        }
-        for (const each of [{ settings }, { act: "open" }, ...steps, { act: "reopen" }] as const) {
-          await replicas.take(each);
-        }
-        replicas.expectModelState();
-      } finally {
-        await replicas.close();
+  fc.property(settings, fc.array(step, { maxLength: 40, size: "max" }), async (settings, steps) => {
+    const replicas = new Replicas();
+    await replicas.open();
+    try {
+      for (const [key, first] of Object.entries(FIRST)) {
+        await replicas.apply({ type: "sequence-init", key, first });
+        replicas.model.next.set(key, first);
       }
-    },
-  ),
+      for (const each of [{ settings }, { act: "open" }, ...steps, { act: "reopen" }] as const) {
+        await replicas.take(each);
+      }
+      replicas.expectModelState();
+    } finally {
+      await replicas.close();
+    }
+  }),
   { runs: 60 },
 );

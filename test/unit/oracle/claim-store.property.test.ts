@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Frozen } from "../../../src/lib/base/collections/frozen-views.ts";
 import type { Claim, ClaimChange } from "../../../src/oracle/rules/claims/claim.ts";

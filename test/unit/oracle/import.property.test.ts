@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { epoch } from "../../../src/lib/base/epoch.ts";
 import { ExportReader, exportBytes } from "../../../src/oracle/portable.ts";

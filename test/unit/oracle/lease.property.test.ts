@@ -1,7 +1,7 @@
 /**
  * The guarantees of leases, each checked against the answers and not against the implementation.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { invariant } from "../../../src/lib/base/invariant.ts";
 import type { OracleOutcome } from "../../../src/oracle/rules/command.ts";

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { LIMIT_NAMES } from "../../../src/oracle/rules/limits.ts";
 import { applyBytes, OracleLife, observe } from "../../support/oracle/oracle-life.ts";

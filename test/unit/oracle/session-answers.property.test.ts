@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import type { ClaimChange } from "../../../src/oracle/rules/claims/claim.ts";
 import { ClaimDraft } from "../../../src/oracle/rules/claims/draft.ts";

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { epoch } from "../../../src/lib/base/epoch.ts";
 import { OracleError } from "../../../src/lib/base/errors.ts";
@@ -147,7 +147,7 @@ property(
 // The checksums of a snapshot's file detect such damage before the machine reads it (S3, S5).
 property(
   "a snapshot with a flipped bit is refused, or restores a well-formed state",
-  fc.property(anyLife, fc.infiniteStream(fc.nat()), (steps, places) => {
+  fc.property(anyLife, fc.iterator(fc.nat(), { minLength: Infinity }), (steps, places) => {
     const chunks = snapshotOf(new OracleLife().live(steps).machine);
     for (const place of places.take(20)) expectRefusedOrWhole(withFlippedBit(chunks, place));
   }),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
 import { NewerFormat } from "../../../src/lib/base/encoding/shape.ts";

@@ -1,5 +1,5 @@
 /** The identities that open a peer stream: valid ones arrive unchanged, others are refused. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { joined } from "../../../src/lib/base/encoding/pieces.ts";
 import type { NodeId } from "../../../src/lib/base/ids.ts";
@@ -77,7 +77,7 @@ property(
   fc.property(
     fc.array(fc.array(piece, { maxLength: 4 }), { minLength: 1, maxLength: 6 }),
     fc.boolean(),
-    fc.infiniteStream(fc.nat(0xffff_ffff)),
+    fc.iterator(fc.nat(0xffff_ffff), { minLength: Infinity }),
     (messages, unfinished, sums) => {
       const parts = messages.map((pieces) => Buffer.from(joined(pieces)));
       const ended = parts.length - (unfinished ? 1 : 0);

@@ -1,5 +1,5 @@
 /** The plan that `import` and `recover` share. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { packTimestamp } from "../../../src/oracle/rules/timestamp.ts";

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { encodeSnapshot, SnapshotReader } from "../../../src/lib/disk/snapshot-format.ts";
@@ -27,22 +27,17 @@ async function restore(tables: OracleTables, machine: StateMachine, length: numb
 
 property(
   "a node of a cluster continues exactly where a single node ended",
-  fc.asyncProperty(
-    anyLife,
-    anyLife,
-    fc.integer({ min: 1, max: 5_000 }),
-    async (steps, later, n) => {
-      const single = new OracleLife().live(steps);
-      const machine = new OracleMachine();
-      await restore(single.machine.state, envelope({ oracle: machine }), n);
-      expect(observe(machine.state)).toEqual(observe(single.machine.state));
-      for (const step of later) {
-        const issued = single.issue(step);
-        expect(applyBytes(machine, issued)).toEqual(single.apply(issued));
-      }
-      expect(snapshotOf(machine)).toEqual(snapshotOf(single.machine));
-    },
-  ),
+  fc.property(anyLife, anyLife, fc.integer({ min: 1, max: 5_000 }), async (steps, later, n) => {
+    const single = new OracleLife().live(steps);
+    const machine = new OracleMachine();
+    await restore(single.machine.state, envelope({ oracle: machine }), n);
+    expect(observe(machine.state)).toEqual(observe(single.machine.state));
+    for (const step of later) {
+      const issued = single.issue(step);
+      expect(applyBytes(machine, issued)).toEqual(single.apply(issued));
+    }
+    expect(snapshotOf(machine)).toEqual(snapshotOf(single.machine));
+  }),
 );
 
 test("a program without an oracle refuses the state instead of skipping it", async () => {

@@ -1,5 +1,5 @@
 /** The receipt of a stopped Rust tsoracle server. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { decodeReceipt } from "../../../src/recovery/rust/export-receipt.ts";
 import { property } from "../../support/property.ts";

@@ -1,5 +1,5 @@
 /** A plan continues after everything that any source shows to have been granted. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { epochFromParts } from "../../../src/lib/base/epoch.ts";
 import { importChanges } from "../../../src/oracle/rules/import.ts";

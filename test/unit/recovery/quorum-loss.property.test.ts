@@ -1,5 +1,5 @@
 /** Real nodes grant numbers and lose their quorum, and `recover` continues from one disk. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { channel } from "../../../src/envelope/channel.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
@@ -46,7 +46,7 @@ type Case = typeof anyCase extends fc.Arbitrary<infer T> ? T : never;
 
 property(
   "an interrupted and repeated recovery continues after every grant, and retires the old nodes",
-  fc.asyncProperty(fc.noBias(anyCase), async (drawn) => {
+  fc.property(fc.noBias(anyCase), async (drawn) => {
     const world = new NodeWorld();
     await checkRecovery(world, drawn).finally(() => world.timers.freeze());
     world.checkNodes();

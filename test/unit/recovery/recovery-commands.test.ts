@@ -2,7 +2,7 @@
  * The commands that advance sequences and timestamps past what a lost majority may have granted.
  */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import type { Epoch } from "../../../src/lib/base/epoch.ts";

@@ -1,5 +1,5 @@
 /** The report of a restore fits on a screen, and says first what the operator needs. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { buildImportReport } from "../../../src/cli/data/import-report.ts";
 import type { OriginRow } from "../../../src/machine/origins.ts";

@@ -1,5 +1,5 @@
 /** The state that results from importing a backup. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { U64_MAX } from "../../../src/lib/base/encoding/u64.ts";
 import { type Epoch, epochFromParts, epochParts } from "../../../src/lib/base/epoch.ts";

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { U64_MAX } from "../../../src/lib/base/encoding/u64.ts";
 import {

@@ -1,5 +1,5 @@
 /** Lists as database clients and spreadsheets write them. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { U64_MAX } from "../../../src/lib/base/encoding/u64.ts";
 import type { ListedValues } from "../../../src/recovery/lists/lines.ts";

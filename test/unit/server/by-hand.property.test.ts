@@ -1,5 +1,5 @@
 /** The messages that are encoded and decoded by hand, compared with the generated code. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
 import { epoch, epochParts } from "../../../src/lib/base/epoch.ts";

@@ -21,7 +21,7 @@ async function listed(claims: Iterable<StoredClaim>, pageSize: number) {
   const { serving } = await startServing({ on: { ...driver, view: () => view } });
   const method = claimMethods(serving).find(({ path }) => path.endsWith("/ListClaims"));
   const pages: string[][] = [];
-  for (let pageToken = ""; pages.length === 0 || pageToken !== ""; ) {
+  for (let pageToken = ""; pages.length === 0 || pageToken !== "";) {
     const request = { key: "a", number: undefined, pageSize, pageToken };
     const answer = await new Promise<Uint8Array>((reply, fail) => {
       const call = { reply, fail: (_: number, details: string) => fail(new Error(details)) };
@@ -111,7 +111,7 @@ class ManyClaims {
   /** `between` is called after each page but the last. */
   async list(size: number, between: (page: readonly string[]) => void = () => undefined) {
     const names: string[] = [];
-    for (let after = ""; ; ) {
+    for (let after = ""; ;) {
       const found = await this.page(after, size + 1);
       const page = found.slice(0, size).map(({ name }) => name);
       names.push(...page);

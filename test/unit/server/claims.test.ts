@@ -1,5 +1,5 @@
 /** What a server stores for claims, and when. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ClaimRequest } from "../../../src/oracle/rules/claims/commands.ts";
 import { commandCodec } from "../../../src/oracle/rules/codec.ts";
@@ -191,7 +191,7 @@ const ON_ARRIVAL = { retentionMs: HOUR_MS, dateOnArrival: true };
 
 property(
   "a claim dated on arrival keeps its number for the retention, however often it is retried",
-  fc.asyncProperty(
+  fc.property(
     fc.array(fc.tuple(fc.constantFrom("x", "y"), fc.nat(40)), { minLength: 4, maxLength: 8 }),
     async (steps) => {
       const world = await startServing({ claims: ON_ARRIVAL, windowAheadMs: 60_000 });

@@ -1,6 +1,6 @@
 /** An application's exceptions may quote rows, so what everyone may read must not contain them. */
 import { inspect } from "node:util";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { CodedProblem, LogStatus } from "../../../src/log-status.ts";
 import { concealExceptions } from "../../../src/server/rpc/concealed-status.ts";

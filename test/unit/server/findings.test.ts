@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { DURATION_BOUNDS_S, Histogram } from "../../../src/lib/base/measures.ts";
 import { type Finding, isDegrading } from "../../../src/server/findings/finding.ts";

@@ -1,5 +1,5 @@
 /** Exclusive leases after a restore or a recovery, which may have lost leases that are still held. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { toLeaseHolder } from "../../../src/app/consumers/placement.ts";
 import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
@@ -83,7 +83,7 @@ async function serve(tables: OracleTables) {
 
 property(
   "an exclusive lease is granted as soon as the lost ones have ended, and no earlier",
-  fc.asyncProperty(
+  fc.property(
     fc.constantFrom("import" as const, "recover" as const),
     fc.array(fc.integer({ min: 0, max: 2 * TTL_MS }), { minLength: 1, maxLength: 3 }),
     fc.constantFrom(START_MS - HOUR_MS, START_MS + HOUR_MS),

@@ -1,6 +1,6 @@
 /** The rule for new sequence keys, through every RPC that can create one. */
 import assert from "node:assert/strict";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import { NodeServiceDefinition } from "../../../src/lib/gen/tsoracle/node/v1/node.ts";
@@ -82,7 +82,7 @@ const reached = new Set<string>();
 
 property(
   "no series that looks like another starts by its first use, and all other keys work",
-  fc.asyncProperty(fc.array(steps, { maxLength: 30, size: "max" }), async (drawn) => {
+  fc.property(fc.array(steps, { maxLength: 30, size: "max" }), async (drawn) => {
     const { serving, use } = await start();
     /** The stored keys, each with the key that it looks like, and its next number. */
     const model = new Map<string, { readonly intended: string; next: bigint }>();

@@ -38,7 +38,7 @@ function ask(
 function answersIn(said: StreamOutput): readonly ServerReflectionResponse[] {
   const data = said.flatMap((each) => (each.startsWith("data ") ? [each.slice(5)] : []));
   const answers: ServerReflectionResponse[] = [];
-  for (let left = Buffer.from(data.join(""), "hex"); left.length > 0; ) {
+  for (let left = Buffer.from(data.join(""), "hex"); left.length > 0;) {
     const end = 5 + left.readUInt32BE(1);
     answers.push(ServerReflectionResponse.decode(left.subarray(5, end)));
     left = left.subarray(end);

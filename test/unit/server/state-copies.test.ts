@@ -1,5 +1,5 @@
 /** Copies of a state that keeps changing. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { Status } from "../../../src/lib/grpc/core/status.ts";
 import { copyBytes, type ExportHead, ExportReader } from "../../../src/oracle/portable.ts";
@@ -92,7 +92,7 @@ const anyInterruption = fc.constantFrom("change", "lost answer", "other reader",
 
 property(
   "a backup is the state at its first request, or fails, whatever happens between its parts",
-  fc.asyncProperty(
+  fc.property(
     fc.array(fc.array(anyInterruption, { maxLength: 3 }), { minLength: 3, maxLength: 3 }),
     async (interruptions) => {
       const world = new World();

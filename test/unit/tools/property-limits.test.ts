@@ -1,24 +1,19 @@
 /** A property is interrupted at its time limits, and still reports its failure. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { interruptAt, type TimeLimits } from "../../support/property-limits.ts";
+import { checkWithin, type TimeLimits } from "../../support/property-limits.ts";
 
 const HOUR_MS = 3_600_000;
 const LARGE = fc.noBias(fc.nat());
 
-function check<Ts>(property: fc.IRawProperty<Ts>, limits: Partial<TimeLimits>) {
-  const plugin = interruptAt<Ts>({
-    totalMs: HOUR_MS,
-    caseMs: HOUR_MS,
-    shrinkMs: HOUR_MS,
-    ...limits,
-  });
-  return fc.check(property, { seed: 1, numRuns: 20, plugins: [plugin] });
+function check<Ts>(property: fc.Property<Ts>, limits: Partial<TimeLimits>) {
+  const generous = { totalMs: HOUR_MS, caseMs: HOUR_MS, shrinkMs: HOUR_MS };
+  return checkWithin(property, { seed: 1, numRuns: 20 }, { ...generous, ...limits });
 }
 
 describe.each([
   ["synchronous", (holds) => fc.property(LARGE, holds)],
-  ["asynchronous", (holds) => fc.asyncProperty(LARGE, async (value) => holds(value))],
+  ["asynchronous", (holds) => fc.property(LARGE, async (value) => holds(value))],
 ] satisfies [string, (holds: (value: number) => boolean) => unknown][])(
   "a %s property",
   (_, create) => {
@@ -54,6 +49,6 @@ describe.each([
 );
 
 test("a case that never ends is interrupted", async () => {
-  const hanging = fc.asyncProperty(LARGE, () => new Promise<boolean>(() => undefined));
+  const hanging = fc.property(LARGE, () => new Promise<boolean>(() => undefined));
   expect(await check(hanging, { caseMs: 1 })).toMatchObject({ interrupted: true, numRuns: 0 });
 });

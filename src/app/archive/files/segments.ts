@@ -105,7 +105,7 @@ export function decodeSegment(
   bytes: Uint8Array,
 ): { readonly records: readonly ArchiveRecord[]; readonly tornBytes: number } {
   const records: ArchiveRecord[] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const head = decodeFrameHead(bytes, at, NONCE);
     const body = head && decodeFrameBody(bytes, at, head);
     if (head === undefined || body === undefined) {
@@ -125,7 +125,7 @@ export function* salvageItems(bytes: Uint8Array): Generator<Uint8Array> {
 
 /** Yields every intact record, including those that follow damage. */
 export function* salvageRecords(bytes: Uint8Array): Generator<FoundRecord> {
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const from = at;
     const head = decodeFrameHead(bytes, from, NONCE);
     const body = head && decodeFrameBody(bytes, from, head);

@@ -214,7 +214,7 @@ export class Statements {
     const sql = `select i.* from (select) one left join
         (select key, made, value from ${items} where key > $2 order by key limit ${PAGE_ITEMS}) i
       on true where $1 is not distinct from (select token from ${head} where id = 1) order by key`;
-    for (let after: Buffer = Buffer.alloc(0); ; ) {
+    for (let after: Buffer = Buffer.alloc(0); ;) {
       const rows = await this.#run<StoredItem | Record<keyof StoredItem, null>>(
         "read",
         sql,

@@ -73,7 +73,7 @@ export async function* sendCopies<Answer, F extends Failure>(
   let isLost = false;
   const backoff = new Backoff(RETRY);
   try {
-    for (let leftMs = settleMs; leftMs > 0; ) {
+    for (let leftMs = settleMs; leftMs > 0;) {
       const began = performance.now();
       // A copy that timed out immediately would hide the store's real error.
       const copy = send(Math.max(leftMs, nextCopyMs));

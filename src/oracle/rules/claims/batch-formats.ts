@@ -137,7 +137,7 @@ function decodeClaims(
 function decodeNames(bytes: Uint8Array, format: BatchFormat): readonly string[] {
   const names: string[] = [];
   const current = new Uint8Array(NAME_BYTES_MAX);
-  for (let at = 0, length = 0; at < bytes.length; ) {
+  for (let at = 0, length = 0; at < bytes.length;) {
     const [shared = 0, rest = 0] = bytes.subarray(at, at + 2);
     const end = at + 2 + rest;
     if (shared > length || end > bytes.length) throw malformed("an incomplete name");

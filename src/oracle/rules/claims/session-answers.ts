@@ -56,7 +56,7 @@ export class SessionAnswers {
 
   #countThrough(serial: number): number {
     let low = 0;
-    for (let high = this.#list.length; low < high; ) {
+    for (let high = this.#list.length; low < high;) {
       const middle = (low + high) >>> 1;
       if ((this.#list[middle]?.serial ?? 0) <= serial) low = middle + 1;
       else high = middle;

@@ -147,7 +147,7 @@ export class SnapshotLoader {
   ): Promise<boolean | undefined> {
     const hash = createHash("sha256");
     const buffer = new Uint8Array(IO_BYTES);
-    for (let at = 0; at < bytes; ) {
+    for (let at = 0; at < bytes;) {
       if (this.#isStopped) return undefined;
       const data = await this.#parts.storage
         .readSnapshot(id, at, IO_BYTES, buffer)

@@ -163,7 +163,7 @@ export class RocksThread {
       if (error === undefined) request?.resolve(values);
       else request?.reject(new Error(error));
     });
-    worker.on("error", (error) => this.#onExit(error));
+    worker.on("error", (error: Error) => this.#onExit(error));
     worker.on("exit", (code) =>
       this.#onExit(new Error(`the RocksDB thread exited with code ${code}`)),
     );

@@ -44,7 +44,7 @@ const STREAM_MAX = 2 ** 31 - 1;
 
 /** Calls `make` for one stream id after the other, as many as a part holds. */
 function* eachStream(make: (stream: number) => Uint8Array): Generator<Uint8Array, void, void> {
-  for (let stream = 1; stream < STREAM_MAX; ) {
+  for (let stream = 1; stream < STREAM_MAX;) {
     const frames: Uint8Array[] = [];
     for (let octets = 0; octets < PART_OCTETS; stream += 2) {
       const made = make(stream);

@@ -1,5 +1,5 @@
 import { setImmediate as turn } from "node:timers/promises";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeAll, expect } from "vitest";
 import type {
   NumberedRow,
@@ -56,7 +56,7 @@ const rejected = new Error("a trigger rejected the update");
 
 property(
   "whatever callers, processes and the database do, every series is dense",
-  fc.asyncProperty(
+  fc.property(
     fc.array(order, { maxLength: 30, size: "max" }),
     setup,
     fc.nat(),

@@ -165,7 +165,7 @@ async function clientOf(
     let left = Buffer.alloc(0);
     let isStarted = false;
     socket.write(frameOf(SETTINGS, 0, 0, new Uint8Array()));
-    socket.on("data", (data) => {
+    socket.on("data", (data: Buffer) => {
       left = Buffer.concat([left, data]);
       if (!isStarted && left.length < PREFACE.length) return;
       if (!isStarted) left = left.subarray(PREFACE.length);

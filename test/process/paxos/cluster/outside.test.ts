@@ -128,7 +128,7 @@ class Caller {
   async answered(count: number): Promise<void> {
     const numbers = (): number =>
       this.sequences.filter(({ answer }) => answer !== undefined).length;
-    for (const wanted = numbers() + count; numbers() < wanted; ) await delay(5);
+    for (const wanted = numbers() + count; numbers() < wanted;) await delay(5);
   }
 
   stop(): void {

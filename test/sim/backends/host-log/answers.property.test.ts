@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { property } from "../../../support/property.ts";
 import { anyLatePlan, anyPlan, checkAnswers } from "./answers.ts";
@@ -8,7 +8,7 @@ const reached = new Set<string>();
 
 property(
   "every outcome, barrier, confirmation, lease, snapshot and trim agrees with the log",
-  fc.asyncProperty(fc.noBias(anyPlan), (plan) => checkAnswers(plan, reached)),
+  fc.property(fc.noBias(anyPlan), (plan) => checkAnswers(plan, reached)),
   {
     runs: 100,
     quickRuns: QUICK_RUNS,
@@ -37,7 +37,7 @@ const reachedLate = new Set<string>();
 
 property(
   "an abandoned request contradicts no answer, whether it arrives before or after the next ones",
-  fc.asyncProperty(fc.noBias(anyLatePlan), (plan) => checkAnswers(plan, reachedLate)),
+  fc.property(fc.noBias(anyLatePlan), (plan) => checkAnswers(plan, reachedLate)),
   {
     // One case in 16 applies a request after its deadline, so one seed in 50 has none in 60 cases.
     runs: 3 * LATE_RUNS,

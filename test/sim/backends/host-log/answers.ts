@@ -3,7 +3,7 @@
  * so a bug shows without the further faults that would turn it into a wrong number.
  */
 import assert from "node:assert/strict";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { HostLogNode } from "../../../../src/backends/host-log/node.ts";
 import type { LogBackend } from "../../../../src/backends/host-log/options.ts";
 import {

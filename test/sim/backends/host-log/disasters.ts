@@ -1,5 +1,5 @@
 /** A host's log that loses its tail or is replaced, and an operator whose recoveries crash. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import type { LogBackend } from "../../../../src/backends/host-log/options.ts";
 import { decodeRecord, isRecord } from "../../../../src/backends/host-log/record.ts";

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { anyEmbedding } from "../../../support/host-log/embedded-users.ts";
 import { anyStep, simulateHostLog } from "../../../support/host-log/simulation.ts";
@@ -13,7 +13,7 @@ const afterRuns = fired.require(48, ["before-save", "before-trim"]);
 
 property(
   "numbers have no gap or duplicate, timestamps increase, and every host has every entry",
-  fc.asyncProperty(fc.nat(), fc.boolean(), anySteps, async (seed, isConsecutive, steps) => {
+  fc.property(fc.nat(), fc.boolean(), anySteps, async (seed, isConsecutive, steps) => {
     const { firedSites } = await simulateHostLog(seed, isConsecutive, steps);
     for (const site of firedSites) fired.note(site);
   }),
@@ -29,16 +29,25 @@ const requireMarks = marked.require(16, [
 
 property(
   "embedded machines run each call once and publish every invoice, while restarts edit their code",
-  fc.asyncProperty(fc.noBias(fc.nat()), fc.boolean(), anySteps, anyEmbedding, async (...run) => {
-    const { handovers, abortedWrites, abandonedCalls, firedSites, marks } = await simulateHostLog(
-      ...run,
-    );
-    for (const mark of marks) marked.note(mark);
-    reached.handovers += handovers;
-    reached.failpoints += firedSites.length;
-    reached.abortedWrites += abortedWrites;
-    reached.abandonedCalls += abandonedCalls;
-  }),
+  fc.property(
+    fc.noBias(fc.nat()),
+    fc.boolean(),
+    anySteps,
+    anyEmbedding,
+    async (seed, isConsecutive, steps, embedding) => {
+      const { handovers, abortedWrites, abandonedCalls, firedSites, marks } = await simulateHostLog(
+        seed,
+        isConsecutive,
+        steps,
+        embedding,
+      );
+      for (const mark of marks) marked.note(mark);
+      reached.handovers += handovers;
+      reached.failpoints += firedSites.length;
+      reached.abortedWrites += abortedWrites;
+      reached.abandonedCalls += abandonedCalls;
+    },
+  ),
   {
     runs: 16,
     timeoutMs: 180_000,

@@ -1,5 +1,5 @@
 /** Faults that begin during the callbacks of an embedded consumer, on otherwise idle nodes. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import type { Change } from "../../../../src/app/index.ts";
 import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
@@ -61,7 +61,7 @@ const reached = { outlastedStalls: 0, successors: 0 };
 
 property(
   "the callbacks of a consumer stay within the leader lease during faults, and miss no change",
-  fc.asyncProperty(fc.noBias(anyPlan), async (plan) => {
+  fc.property(fc.noBias(anyPlan), async (plan) => {
     using hosts = new Hosts({ seed: plan.seed, isConsecutive: true });
     await new Run(hosts, plan).perform();
   }),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { test } from "vitest";
 import { property } from "../../../support/property.ts";
 import { Reached } from "../../../support/reached.ts";
@@ -16,11 +16,11 @@ const afterRuns = reached.require(60, [
 
 property(
   "after losses and recoveries, no number repeats, and timestamps, epochs and lease tokens rise",
-  fc.asyncProperty(
+  fc.property(
     fc.nat(),
     fc.boolean(),
     fc.noBias(fc.array(anyDisaster, { minLength: 1, maxLength: 3 })),
-    (...run) => simulateDisasters(...run, reached),
+    (seed, isConsecutive, disasters) => simulateDisasters(seed, isConsecutive, disasters, reached),
   ),
   { runs: 60, afterRuns },
 );

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { property } from "../../../support/property.ts";
 import { isNightly } from "../../../support/seeds.ts";
@@ -41,7 +41,7 @@ function checkRecoveries(name: string, damage: Damage, checkLosses?: (outcome: O
   let salvages = 0;
   property(
     name,
-    fc.asyncProperty(fc.noBias(fc.nat()), fc.boolean(), async (seed, isConsecutive) => {
+    fc.property(fc.noBias(fc.nat()), fc.boolean(), async (seed, isConsecutive) => {
       const outcome = await simulateSharedLog(damage, seed, isConsecutive);
       expect(outcome, outcome.report).toMatchObject({ wrong: [], mixed: [], isRepeated: false });
       // host-log.md, "Rounds that are lost": machines can end at different points only if a

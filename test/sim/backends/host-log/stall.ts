@@ -1,5 +1,5 @@
 /** A connection that holds every copy of a record until its sender has given up on it. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { FaultyProcess } from "../../../support/host-log/faulty-process.ts";
 import type { Hosts } from "../../../support/host-log/hosts.ts";
 

@@ -70,7 +70,7 @@ export class Witness {
     let { slot } = before;
     for (const [at, frame] of body.commands.entries()) {
       const text = readText(frame);
-      const outcome = applied.outcomes[at];
+      const outcome: (typeof applied.outcomes)[number] | undefined = applied.outcomes[at];
       assert(!this.outcomes.has(text), `command ${text} has taken effect twice`);
       assert(outcome?.type === "applied" && outcome.slot > slot, "a slot has not increased");
       slot = outcome.slot;

@@ -1,5 +1,5 @@
 /** Generates a cluster, the way in which one of its releases differs, and what happens to it. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 
 export const DIFFERENCES = [
   "tightened",

@@ -32,8 +32,7 @@ export interface Stop {
 }
 
 export type Answer =
-  | { readonly type: "invoice"; readonly number: number }
-  | { readonly type: "invalid" | "retry" };
+  { readonly type: "invoice"; readonly number: number } | { readonly type: "invalid" | "retry" };
 
 type Settings = Pick<Case, "nodes" | "delayMaxMs" | "snapshotEntries"> & {
   /** By default, a peer that is behind must fetch its entries. */

@@ -3,7 +3,7 @@
  * (`docs/internals/storage.md`). An acknowledged record must never be lost unnoticed.
  */
 import { crc32 } from "node:zlib";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { createPrng } from "../../../../src/lib/base/prng.ts";
 import { isErrno } from "../../../../src/lib/disk/disk.ts";
@@ -406,7 +406,7 @@ const anyDamage = fc.record({
 
 property(
   "damage is refused without a write, or loses at most a last frame that looks torn",
-  fc.asyncProperty(
+  fc.property(
     fc.array(anyAppend, { maxLength: 12 }),
     fc.array(anyDamage, { minLength: 1, maxLength: 20, size: "max" }),
     async (appends, damages) => {

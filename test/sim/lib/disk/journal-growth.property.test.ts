@@ -1,6 +1,6 @@
 /** A journal whose segments fill up before a slow disk has preallocated the next one. */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { createPrng } from "../../../../src/lib/base/prng.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
@@ -56,7 +56,7 @@ const append = fc.record({
 
 property(
   "a frame waits for a few flushes, and survives a power cut, however much is preallocated",
-  fc.asyncProperty(
+  fc.property(
     fc.array(append, { minLength: 4, maxLength: 10 }),
     fc.integer({ min: 1, max: 100 }),
     fc.nat(),

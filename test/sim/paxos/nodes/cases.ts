@@ -1,5 +1,5 @@
 /** The options and the faults of a case. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { nightlyOnly } from "../../../support/seeds.ts";
 
 type Drawn<A> = A extends fc.Arbitrary<infer T> ? T : never;

@@ -2,7 +2,7 @@
  * Generates and runs cases. Each case enables a random subset of the families of faults (swarm
  * testing). With all of them, a cluster would rarely work for long enough to reach a rare state.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { messageOf } from "../../../../src/lib/base/errors.ts";
 import { describe } from "../../../support/paxos/paxos-text.ts";
 import { ACTS, type Act, type Family } from "./acts.ts";

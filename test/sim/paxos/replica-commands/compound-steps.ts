@@ -1,5 +1,5 @@
 /** Steps with several faults in an order that independent draws would rarely produce. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { type Act, perform } from "./acts.ts";
 import type { Change } from "./callers.ts";
 import { crash, partition, reconnect, restart } from "./faults.ts";

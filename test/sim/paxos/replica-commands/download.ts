@@ -1,5 +1,5 @@
 /** A step in which a node needs a snapshot, and a fault strikes during its transfer. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { ClusterNode } from "../../../support/paxos/paxos-cluster.ts";
 import { type Act, perform } from "./acts.ts";
 import type { Change } from "./callers.ts";

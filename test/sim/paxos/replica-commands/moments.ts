@@ -18,10 +18,7 @@ export const TRANSITIONS = [
 ] as const;
 
 export type Moment =
-  | (typeof TRANSITIONS)[number]
-  | "takes a snapshot"
-  | "reads its log"
-  | `sends ${MessageType}`;
+  (typeof TRANSITIONS)[number] | "takes a snapshot" | "reads its log" | `sends ${MessageType}`;
 
 /** The moments that a turn's actions show. */
 export function listMoments({

@@ -2,7 +2,7 @@
  * A step in which two nodes are in an exchange while the others elect a leader. One of the two then
  * knows entries from a higher ballot than any that the other has seen.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { ClusterNode } from "../../../support/paxos/paxos-cluster.ts";
 import { campaign, partition, restart } from "./faults.ts";
 import { count, defineStep } from "./step.ts";

@@ -1,5 +1,5 @@
 /** The members, habits and limits of a case, which do not change while it runs. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { type CoreOptions, resolveCoreOptions } from "../../../../src/paxos/core/model/options.ts";
 
 /**

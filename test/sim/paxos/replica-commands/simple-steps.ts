@@ -1,5 +1,5 @@
 /** Steps with a single fault, request or repair. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { type Act, perform } from "./acts.ts";
 import { CUTS, type Cut, heal, partition, reconnect } from "./faults.ts";
 import { type Moment, TRANSITIONS } from "./moments.ts";

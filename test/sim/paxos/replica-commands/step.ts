@@ -1,5 +1,5 @@
 /** A step of a case, and the values from which steps are built. Each value can describe itself. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Change } from "./callers.ts";
 import { ALL_HOPS, type Who, type World } from "./world.ts";
 

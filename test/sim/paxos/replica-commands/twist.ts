@@ -1,5 +1,5 @@
 /** A further fault at the point of a compound step at which the nodes differ most. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { ClusterNode } from "../../../support/paxos/paxos-cluster.ts";
 import { type Act, perform } from "./acts.ts";
 import type { MessageType } from "./network.ts";

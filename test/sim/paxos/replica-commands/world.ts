@@ -21,11 +21,7 @@ import { WrongDisks } from "./wrong-disks.ts";
 
 /** A node, by its ID or by its state when the step runs. */
 export type Who =
-  | number
-  | "the leader"
-  | "a deposed leader"
-  | "the node furthest behind"
-  | "the latest victim";
+  number | "the leader" | "a deposed leader" | "the node furthest behind" | "the latest victim";
 
 /** More hops than most exchanges need to finish. */
 export const ALL_HOPS = 60;

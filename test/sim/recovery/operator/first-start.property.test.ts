@@ -3,7 +3,7 @@
  * imports. `Deployment` checks that no number is granted twice without a second initialisation, and
  * that the deployment serves once the mistakes are corrected.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { anyProcessFaults } from "../../../support/disk/process-faults.ts";
 import { property } from "../../../support/property.ts";
 import { Reached } from "../../../support/reached.ts";
@@ -58,7 +58,7 @@ function defineProperty(name: string, kind: Kind, marks: readonly string[]): voi
   });
   property(
     `${name} repeats no number unless it is initialised again, and serves in the end`,
-    fc.asyncProperty(fc.noBias(anyCase), async ({ joins, way, mistakes, opening, steps }) => {
+    fc.property(fc.noBias(anyCase), async ({ joins, way, mistakes, opening, steps }) => {
       const deployment = new Deployment({ kind, ids, joins }, reached);
       try {
         for (const step of [...mistakes, ...opening, ...steps]) await deployment.perform(step);

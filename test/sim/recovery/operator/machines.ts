@@ -25,8 +25,7 @@ const RESTART_MS = 1_000;
 
 /** The flags of `serve paxos`, or those of `serve file`. */
 export type Service =
-  | Partial<ServePaxosFlags>
-  | { readonly stateDir: string; readonly init?: boolean };
+  Partial<ServePaxosFlags> | { readonly stateDir: string; readonly init?: boolean };
 
 interface Server {
   readonly serving: Serving;

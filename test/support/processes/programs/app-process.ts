@@ -32,11 +32,11 @@ const define = (versions: object) =>
         return turn;
       },
       spin({ rows }) {
-        for (rows.set(0, ""); ; ) block(50);
+        for (rows.set(0, ""); ;) block(50);
       },
       promises({ rows }) {
         const helper = async () => 1;
-        for (rows.set(0, ""); ; ) void helper();
+        for (rows.set(0, ""); ;) void helper();
       },
       flood({ rows }) {
         for (let key = 0; ; key++) rows.set(key, "x".repeat(50_000));

@@ -375,7 +375,7 @@ async function run(options: ClientProcessOptions): Promise<void> {
   unwatch();
   await tell();
   await client.close();
-  process.off("disconnect", onParentGone).disconnect();
+  process.off("disconnect", onParentGone).disconnect?.();
 }
 
 await run(JSON.parse(process.argv[2] ?? "{}"));

@@ -46,7 +46,7 @@ const count = () => node.read((all) => all.store.rows.size);
 const errors: unknown[] = [];
 
 async function fill(shape: string, batches: number): Promise<never> {
-  for (const known = errors.length; errors.length === known; ) {
+  for (const known = errors.length; errors.length === known;) {
     await Promise.all(
       [1, 2, 3, 4].map(() => add({ shape, batches }).catch((each) => errors.push(each))),
     );
@@ -62,7 +62,7 @@ const actions: Record<string, (shape: string) => Promise<unknown>> = {
   flood: (shape) => fill(shape, 1_000),
   backup: async () => void (await node.backup(`${directory}-${await count()}.backup`)),
   async rewrite(shape) {
-    for (let from = await count(); from > 0; ) {
+    for (let from = await count(); from > 0;) {
       from -= findShape(shape).batch;
       await add({ shape, from });
     }

@@ -162,7 +162,7 @@ async function underLoad(
   };
   const open = new Set<Promise<void>>();
   const began = performance.now();
-  for (let count = 0; performance.now() - began < seconds * 1000; ) {
+  for (let count = 0; performance.now() - began < seconds * 1000;) {
     for (const due = ((performance.now() - began) / 1000) * perSecond; count < due; count++) {
       const one = propose().finally(() => open.delete(one));
       open.add(one);

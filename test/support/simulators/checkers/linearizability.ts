@@ -262,7 +262,7 @@ class LinearizationSearch {
    */
   #settle(from: Prefix | undefined, trail: Operation[]): Prefix | undefined {
     let at = from;
-    for (let again = true; again; ) {
+    for (let again = true; again;) {
       again = false;
       if (at !== undefined && at.needed === 0) at = undefined;
       const deadline = this.#deadline();
@@ -284,7 +284,7 @@ class LinearizationSearch {
   }
 
   #placeUnseenBefore(write: Operation, trail: Operation[]): void {
-    for (let again = true; again; ) {
+    for (let again = true; again;) {
       again = false;
       const deadline = Math.min(this.#deadline(), write.returnedAt);
       for (let i = this.#first; i < this.#answered.length; i++) {

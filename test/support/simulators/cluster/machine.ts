@@ -109,7 +109,7 @@ function decodeState(bytes: Uint8Array): {
 } {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const lists = new Map<number, number[]>();
-  for (let at = 8; at < bytes.length; ) {
+  for (let at = 8; at < bytes.length;) {
     const key = view.getUint32(at);
     const length = view.getUint32(at + 4);
     lists.set(

@@ -1,5 +1,5 @@
 /** Archivers that move between failing nodes, and share a disk that loses power. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { BACKUP_LIMITS } from "../../../../src/app/archive/backup.ts";
 import { applyArchive } from "../../../../src/app/archive/reading/freshest.ts";
@@ -68,7 +68,7 @@ const afterRuns = reached.require(25, [
 
 property(
   "a backup plus its archive equals the state",
-  fc.asyncProperty(
+  fc.property(
     fc.nat(999),
     fc.noBias(fc.array(step, { minLength: 15, maxLength: 30 })),
     async (seed, steps) => {

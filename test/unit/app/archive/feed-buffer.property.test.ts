@@ -1,5 +1,5 @@
 /** What an archive can read of the commands that ran before it was open. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { Backlog } from "../../../../src/app/archive/writing/backlog.ts";
 import { FeedBuffer } from "../../../../src/app/archive/writing/feed-buffer.ts";

@@ -1,5 +1,5 @@
 import { readFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   type Base,
@@ -145,7 +145,7 @@ const base = fc.record({
 
 property(
   "a range file is read as it was written, and refused if it is truncated",
-  fc.asyncProperty(base, fc.nat(), async (written, length) => {
+  fc.property(base, fc.nat(), async (written, length) => {
     const bytes = await encode(written);
     expect(decodeBase(bytes)).toEqual(written);
     expect(() => decodeBase(bytes.subarray(0, length % bytes.length))).toThrow("TSO_WRONG_FORMAT");
@@ -164,7 +164,7 @@ const pages = fc.array(
 
 property(
   "a supplement and its pages are read as they were written, and refused if they are truncated",
-  fc.asyncProperty(base, history, supplement, pages, fc.nat(), async (...values) => {
+  fc.property(base, history, supplement, pages, fc.nat(), async (...values) => {
     const [plain, history, supplement, pages, length] = values;
     const written = { ...plain, history, supplement };
     const bytes = await encode(written, pages);

@@ -1,5 +1,5 @@
 /** Restored clusters that start next to an archive, which may have commands that they lack. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { listBases } from "../../../../src/app/archive/files/base-list.ts";
 import { toHistoryEnd } from "../../../../src/app/archive/planning/histories.ts";
@@ -44,7 +44,7 @@ const reached = new Reached();
 
 property(
   "a restored cluster stops before its first command exactly if its archive has unread commands",
-  fc.asyncProperty(
+  fc.property(
     fc.noBias(
       fc.record({
         later: fc.array(fc.constantFrom("a", "b"), { maxLength: 2 }),

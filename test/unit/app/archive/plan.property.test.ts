@@ -1,5 +1,5 @@
 /** The plan of a restore or a recovery, for members that each have some bases of one timeline. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import type { Base } from "../../../../src/app/archive/files/bases.ts";
 import { toHistoryEnd } from "../../../../src/app/archive/planning/histories.ts";

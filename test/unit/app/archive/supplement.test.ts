@@ -1,5 +1,5 @@
 /** What an archive knows of `getSeq` and of hand-written machines, neither of which has a feed. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { listBases } from "../../../../src/app/archive/files/base-list.ts";
 import { parsePoint } from "../../../../src/app/archive/planning/points.ts";
@@ -70,7 +70,7 @@ const step = fc.oneof(
 
 property(
   "an archive has every number, and has a hand-written machine's commands or refuses",
-  fc.asyncProperty(fc.array(step, { minLength: 4, maxLength: 16 }), async (steps) => {
+  fc.property(fc.array(step, { minLength: 4, maxLength: 16 }), async (steps) => {
     await using run = await start(ALONE);
     const { cluster } = run;
     const issued = new Map<string, bigint>();

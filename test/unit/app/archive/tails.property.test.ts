@@ -1,5 +1,5 @@
 /** Restores of archives whose segments reach beyond their range files, as after a kill or a copy. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ArchivePlace } from "../../../../src/app/archive/files/bases.ts";
 import { decodeSegment, encodeRecord } from "../../../../src/app/archive/files/segments.ts";
@@ -60,7 +60,7 @@ const reached = new Reached();
 
 property(
   "a restore has the commands up to the first that its files lack, and reports the later ones",
-  fc.asyncProperty(
+  fc.property(
     fc.noBias(commands),
     fc.noBias(fc.array(copies, { minLength: 1, maxLength: 2 })),
     fc.record({ hasMarks: fc.boolean(), backupAt: fc.option(fc.nat(3), { freq: 2 }) }),

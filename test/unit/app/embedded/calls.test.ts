@@ -108,7 +108,7 @@ test("an endless loop is stopped in its first run, even on a busy leader", async
       loop(state, _: undefined, tx) {
         issue(state, "loop", tx);
         // The bound only ends the test if the time limit is missing.
-        for (const until = performance.now() + 8_000; performance.now() < until; );
+        for (const until = performance.now() + 8_000; performance.now() < until;);
       },
     },
   });
@@ -133,7 +133,7 @@ test("an endless loop runs once, although its node resends it behind other calls
   Object.assign(timers, { now: () => now() + 1_500 * runs });
   const loop = () => {
     runs += 1;
-    for (const until = performance.now() + 8_000; performance.now() < until; );
+    for (const until = performance.now() + 8_000; performance.now() < until;);
   };
   const faulty = defineMachine({ ...LEDGER, commands: { issue, loop } });
   let receive = (_: Uint8Array): void => undefined;

@@ -1,5 +1,5 @@
 /** A client of `connect` receives every kind of reply. Its outcomes are compared with the wire. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { toFailedOutcome, toReturnedOutcome } from "../../../../src/app/remote/outcomes.ts";
 import { connectInWorld } from "../../../../src/client/app/connect.ts";
@@ -194,7 +194,7 @@ async function checkCall(
 
 property(
   "a call that may take effect keeps its session and serial, and is never reported as not applied",
-  fc.asyncProperty(
+  fc.property(
     fc.noBias(
       fc.record({
         steps: fc.array(step, { maxLength: 30, size: "max" }),

@@ -1,5 +1,5 @@
 import type { PeerInfo } from "@nats-io/jetstream";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { PortReply } from "../../../../src/backends/logs/jetstream/monitoring.ts";
 import {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Entry } from "../../../../src/backends/host-log/replica.ts";
 import { Brokers } from "../../../../src/backends/logs/kafka/brokers.ts";
@@ -68,7 +68,7 @@ function storeWrites(kafka: SimulatedKafka, writes: readonly Write[]): Entry[] {
 
 property(
   "a Kafka read returns each committed message once and in order, from any position",
-  fc.asyncProperty(
+  fc.property(
     fc.noBias(fc.array(anyWrite, { maxLength: 24, size: "max" })),
     fc.record({ from: fc.integer({ min: 1, max: 12 }), deleted: fc.nat(8) }),
     fc.constantFrom(1, 2, 5, 100),
@@ -98,7 +98,7 @@ const fault = fc.record({
 
 property(
   "the Kafka backend replicates an append within 6 s, whichever broker has failed",
-  fc.asyncProperty(
+  fc.property(
     fc.shuffledSubarray(ADDRESSES, { minLength: 1 }),
     fc.array(fault, { minLength: 1 }),
     async (bootstrapBrokers, faults) => {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { openDirectory } from "../../../../src/backends/logs/kafka/directory.ts";
 import {
@@ -19,7 +19,7 @@ const save = fc.record({
 
 property(
   "the Kafka backend loads its highest snapshot after late saves, trims and power cuts",
-  fc.asyncProperty(fc.array(save), async (saves) => {
+  fc.property(fc.array(save), async (saves) => {
     let disk = new FaultyDisk();
     await disk.makeDirectory("/shared");
     let storage = await openDirectory(disk, "/shared");

@@ -1,6 +1,6 @@
 /** Stored values are protected by checksums, which a server of the previous release ignores. */
 import assert from "node:assert/strict";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { DamagedValue } from "../../../../src/backends/stores/shared/checksums.ts";
 import { type Head, headCodec } from "../../../../src/backends/stores/shared/head.ts";

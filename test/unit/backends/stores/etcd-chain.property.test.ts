@@ -3,7 +3,7 @@
  * virtual time. Whatever happens, no number is granted twice and none is skipped.
  */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { createState } from "../../../../src/backends/stores/etcd/creating.ts";
 import { fenceCodec, Keys } from "../../../../src/backends/stores/etcd/keys.ts";
@@ -154,7 +154,7 @@ async function claim(
     const invokedAt = now();
     let starts: readonly bigint[] | undefined;
     // An answered request is sent once more, like a delayed copy.
-    for (let copies = 0; copies < 2 && !run.stopping.aborted; ) {
+    for (let copies = 0; copies < 2 && !run.stopping.aborted;) {
       const outcome = await submit({ type: "claim-blocks", requests: [request] });
       const answer = outcome?.type === "claimed" ? outcome.answers[0] : undefined;
       if (answer?.type !== "granted") continue;
@@ -274,7 +274,7 @@ for (const [condition, version, faultRates] of VERSIONS) {
   const missedFaults = new Set(Object.keys(faultRates));
   property(
     `no number is granted twice or skipped if ${condition}`,
-    fc.asyncProperty(anySeed, async (seed) => {
+    fc.property(anySeed, async (seed) => {
       const run = await simulate({ seed, version, faultRates });
       expect(run.failures).toEqual([]);
       checkAnswers(run);
@@ -311,7 +311,7 @@ const ROLLBACKS: Readonly<Record<string, Rollback>> = {
 for (const [name, rollBack] of Object.entries(ROLLBACKS)) {
   property(
     `after ${name}, every server stops and no number is granted twice`,
-    fc.asyncProperty(anySeed, async (seed) => {
+    fc.property(anySeed, async (seed) => {
       const faultRates = { ...FAULT_RATES, stale: 0.2 };
       const run = await simulate({ seed, version: [3, 4, 23], faultRates }, (etcd) => {
         // storage.md, "PostgreSQL and etcd": a server blocks if the head lacks a commit that it has

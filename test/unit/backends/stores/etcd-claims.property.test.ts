@@ -1,5 +1,5 @@
 /** Claims and sessions on an in-memory etcd. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { OracleInEtcd } from "../../../../src/backends/stores/etcd/administration.ts";
 import { EtcdChain } from "../../../../src/backends/stores/etcd/chain.ts";
@@ -76,7 +76,7 @@ const keepClaims = { type: "claim-settings", epoch: LEADER, now: START_MS, setti
 
 property(
   "another server reads the claims and sessions that were committed",
-  fc.asyncProperty(fc.array(anyCommit, { maxLength: 8 }), async (batches) => {
+  fc.property(fc.array(anyCommit, { maxLength: 8 }), async (batches) => {
     const oracle = new Oracle();
     await oracle.start();
     await oracle.commit(keepClaims);

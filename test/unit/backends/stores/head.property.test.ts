@@ -1,5 +1,5 @@
 /** What the head reveals about a history of commits and leaderships. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { beginEpoch } from "../../../../src/backends/stores/postgres/election.ts";
 import {

@@ -3,7 +3,7 @@
  * immediately and after delayed requests have arrived. A case chooses the fate of every request.
  */
 import assert from "node:assert/strict";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeAll, describe, vi } from "vitest";
 import { OracleError } from "../../../../src/lib/base/errors.ts";
 import type { OracleCommand } from "../../../../src/oracle/rules/command.ts";
@@ -125,7 +125,7 @@ describe.each([
   const reached = new Reached();
   property(
     "the database holds every commit that succeeded, and never one that was refused or fenced",
-    fc.asyncProperty(fc.array(anyRound, { maxLength: 12 }), async (rounds) => {
+    fc.property(fc.array(anyRound, { maxLength: 12 }), async (rounds) => {
       const server = await Server.start(create());
       for (const { steps, ofCommit, ofOpen } of rounds) {
         const commands = [...steps].map((step) => buildCommand(step, server.state));
@@ -146,7 +146,7 @@ describe.each([
   const reachedLate = new Reached();
   property(
     "an abandoned request takes effect before the state is read again, or never",
-    fc.asyncProperty(
+    fc.property(
       fc.noBias(fc.array(anyLateRound, { minLength: 1, maxLength: 4 })),
       async (rounds) => {
         const server = await Server.start(create(), reachedLate);
@@ -189,7 +189,7 @@ describe.each([
 
   property(
     "a server that has lost a commit to a restore stops, and blocks all other servers",
-    fc.asyncProperty(
+    fc.property(
       fc.record({
         hasFailover: fc.boolean(),
         lost: fc.nat(2),
@@ -218,7 +218,7 @@ describe.each([
 
   property(
     "a state of several pages is read completely",
-    fc.asyncProperty(fc.integer({ min: 5_001, max: 5_100 }), async (length) => {
+    fc.property(fc.integer({ min: 5_001, max: 5_100 }), async (length) => {
       const server = await Server.start(create());
       const groups = Array.from({ length }, (_, key) => [{ key: `${key}`, count: 1 }]);
       await server.commit([{ type: "sequence", groups }], []);
@@ -231,7 +231,7 @@ describe.each([
 
 property(
   "no server takes over PostgreSQL tables that have moved, except after a lossless failover",
-  fc.asyncProperty(
+  fc.property(
     fc.subarray(["cluster", "timeline", "database", "head", "items"] as const, { maxLength: 2 }),
     fc.boolean(),
     async (changed, isLossless) => {

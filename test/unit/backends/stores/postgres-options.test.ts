@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { inspect } from "node:util";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { classify } from "../../../../src/backends/stores/postgres/failures.ts";
 import { resolveOptions, resolveSchema } from "../../../../src/backends/stores/postgres/options.ts";

@@ -1,5 +1,5 @@
 /** The checks of `tsoracle verify`, which must report no violation for a correct deployment. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { blockSizes } from "../../../../src/cli/verify/rules/block-sizes.ts";
 import { findHistoryViolations } from "../../../../src/cli/verify/rules/check-history.ts";

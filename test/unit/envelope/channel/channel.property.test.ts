@@ -4,7 +4,7 @@
  */
 import { getEventListeners } from "node:events";
 import { setImmediate as turnOver } from "node:timers/promises";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { type ChannelOptions, channel } from "../../../../src/envelope/channel.ts";
 import { type Epoch, epoch } from "../../../../src/lib/base/epoch.ts";
@@ -66,7 +66,7 @@ const afterRuns = reached.require(100, [
 
 property(
   "a channel proposes in order and within its window, and every proposal gets its outcome",
-  fc.asyncProperty(anyBounds, anySteps, async (bounds, steps) => {
+  fc.property(anyBounds, anySteps, async (bounds, steps) => {
     const log = new ScriptedLog();
     const tenant = channel(log, "tenant", bounds);
     const model = new TwoLists(bounds);
@@ -116,7 +116,7 @@ property(
 
 property(
   "a barrier or a confirmation succeeds only through a read of the log that began after its call",
-  fc.asyncProperty(
+  fc.property(
     fc.integer({ min: 1, max: 4 }),
     fc.array(fc.constantFrom("read", "read", "succeed", "fail"), { maxLength: 20, size: "max" }),
     fc.constantFrom("barrier", "confirm"),

@@ -1,5 +1,5 @@
 /** The bytes of a witness, and what an envelope makes of one. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { envelope } from "../../../../src/envelope/envelope.ts";
 import { entryOutcomeCodec, frameCodec, type Part } from "../../../../src/envelope/frame.ts";

@@ -1,5 +1,5 @@
 /** Epochs, UTF-8, random numbers, failpoints, invariants, options and errors. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   compareUtf8,

@@ -1,5 +1,5 @@
 /** The escaping of users' text for terminals. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { escapeControls } from "../../../../src/lib/base/control-codes.ts";
 import { property } from "../../../support/property.ts";

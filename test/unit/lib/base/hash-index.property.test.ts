@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { hashString } from "../../../../src/lib/base/collections/hash.ts";
 import { HashIndex } from "../../../../src/lib/base/collections/hash-index.ts";

@@ -1,5 +1,5 @@
 /** Parsing of `HOST:PORT`, and the recognition of wildcard and loopback addresses. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   checkHostPort,

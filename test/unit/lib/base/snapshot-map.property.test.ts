@@ -1,7 +1,7 @@
 import { setImmediate as turn } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { FrozenEntries } from "../../../../src/lib/base/collections/frozen-views.ts";
 import { SnapshotMap } from "../../../../src/lib/base/collections/snapshot-map.ts";

@@ -1,5 +1,5 @@
 /** Parsing of dates and times. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { parseDate } from "../../../../src/cli/options/values.ts";
 import { parseTime } from "../../../../src/lib/base/time.ts";

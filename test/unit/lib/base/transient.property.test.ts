@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { TransientMap, TransientSet } from "../../../../src/lib/base/collections/transient.ts";
 import { property } from "../../../support/property.ts";

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { Watched } from "../../../../src/lib/base/watched.ts";
 import { property } from "../../../support/property.ts";
@@ -144,7 +144,7 @@ type Step = "set" | "read" | "turn" | "end";
 
 property(
   "a reader gets values in order, possibly not all, and the newest before it waits",
-  fc.asyncProperty(
+  fc.property(
     fc.array(
       fc.oneof(
         { arbitrary: fc.constantFrom<Step>("set", "read", "turn"), weight: 15 },

@@ -3,7 +3,7 @@
  * (`docs/internals/storage.md`).
  */
 import { crc32 } from "node:zlib";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   decodeFrameBody,
@@ -192,14 +192,19 @@ describe("a frame", () => {
 describe("an unreadable frame", () => {
   property(
     "is torn if a sector was never written, unless it contains only zeros",
-    fc.property(anyFrame, anyPlace, fc.infiniteStream(fc.boolean()), (frame, place, isMissing) => {
-      const whole = encodeFrame(frame, place).bytes;
-      const torn = whole.slice();
-      for (let at = 0; at < torn.length; at += SECTOR) {
-        if (isMissing.next().value) torn.fill(0, at, at + SECTOR);
-      }
-      expect(fate(torn, place)).toBe(hex(torn) === hex(whole) ? "whole" : "torn");
-    }),
+    fc.property(
+      anyFrame,
+      anyPlace,
+      fc.iterator(fc.boolean(), { minLength: Infinity }),
+      (frame, place, isMissing) => {
+        const whole = encodeFrame(frame, place).bytes;
+        const torn = whole.slice();
+        for (let at = 0; at < torn.length; at += SECTOR) {
+          if (isMissing.next().value) torn.fill(0, at, at + SECTOR);
+        }
+        expect(fate(torn, place)).toBe(hex(torn) === hex(whole) ? "whole" : "torn");
+      },
+    ),
   );
 
   property(

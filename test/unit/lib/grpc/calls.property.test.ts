@@ -2,7 +2,7 @@
  * A client and a server connected in memory. Bytes are split and delayed, calls are cancelled, and
  * the server may stop at any moment.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { invariant } from "../../../../src/lib/base/invariant.ts";
 import type { CallEnd } from "../../../../src/lib/grpc/core/client-call.ts";
 import { ClientConnection } from "../../../../src/lib/grpc/core/client-connection.ts";

@@ -1,5 +1,5 @@
 /** Checks what a connection sends against a model of its peer's flow-control windows. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { invariant } from "../../../../src/lib/base/invariant.ts";
 import {

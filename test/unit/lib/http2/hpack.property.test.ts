@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { HpackDecoder } from "../../../../src/lib/http2/hpack/decoder.ts";
 import { encodeFields } from "../../../../src/lib/http2/hpack/encoder.ts";

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { FrameType, PREFACE, Setting } from "../../../../src/lib/http2/codes.ts";
 import { property } from "../../../support/property.ts";

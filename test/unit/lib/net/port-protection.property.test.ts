@@ -1,6 +1,6 @@
 /** Which combinations of addresses and options may open a port. */
 import { credentials, ServerCredentials } from "@grpc/grpc-js";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { checkClientPorts } from "../../../../src/lib/net/port-protection.ts";
 import { type GrpcPeerOptions, grpcTransport } from "../../../../src/paxos/transport/grpc.ts";

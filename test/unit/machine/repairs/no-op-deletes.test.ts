@@ -1,5 +1,5 @@
 /** The deletion of a missing row is a conflict for a revert, but no reader of the feed sees it. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { applyCatalog, applyCommand, applyExpiry } from "../../../../src/machine/apply.ts";
 import { encodeRepair } from "../../../../src/machine/built-ins/repair.ts";

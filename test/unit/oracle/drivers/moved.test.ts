@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { MOVED_TO, readMove, writeMove } from "../../../../src/oracle/drivers/moved.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
@@ -8,7 +8,7 @@ const path = fc.string({ unit: fc.constantFrom("/", "a", '"', "\\", ", to ", "\n
 
 property(
   "the record of a move is read as it was written, or refused if a byte has changed",
-  fc.asyncProperty(
+  fc.property(
     path,
     path,
     fc.nat(),

@@ -1,5 +1,5 @@
 /** Taking over Rust tsoracle directories, including incomplete, damaged and locked ones. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
 import { encodeUtf8 } from "../../../../src/lib/base/encoding/bytes.ts";
 import { OracleError } from "../../../../src/lib/base/errors.ts";
@@ -80,7 +80,7 @@ const keys = fc
 
 property(
   "every sequence continues with its next value, and timestamps above the high water",
-  fc.asyncProperty(
+  fc.property(
     fc.uniqueArray(fc.tuple(keys, u64), { selector: ([key]) => key, maxLength: 200 }),
     fc.integer({ min: 0, max: PHYSICAL_MS_MAX }),
     async (next, highWater) => {
@@ -100,7 +100,7 @@ property(
 
 property(
   "every lease that has not expired keeps its bound and its expiry, and timestamps exceed all bounds",
-  fc.asyncProperty(
+  fc.property(
     fc.array(
       fc.record({
         boundAheadMs: fc.integer({ min: -2, max: 2 }),

@@ -1,5 +1,5 @@
 /** The files of Rust tsoracle: `state`, `dense` and `leases`. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { crc32c } from "../../../../src/lib/disk/crc32c.ts";
 import {

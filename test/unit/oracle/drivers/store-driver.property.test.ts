@@ -2,7 +2,7 @@
  * Two store drivers share a database. A case chooses when each call of a store arrives, its fate,
  * and when it returns. Each answer of a driver is compared with the database when it is given.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { type Epoch, epoch } from "../../../../src/lib/base/epoch.ts";
 import { OracleError } from "../../../../src/lib/base/errors.ts";
@@ -49,7 +49,7 @@ interface Options {
 
 property(
   "every grant, refusal, confirmation and view of a store driver agrees with the database",
-  fc.asyncProperty(
+  fc.property(
     fc.record({
       confirms: fc.boolean(),
       batchBytes: fc.constantFrom(undefined, 1, 300),

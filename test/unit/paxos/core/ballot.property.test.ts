@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { EPOCH_ZERO, epochParts } from "../../../../src/lib/base/epoch.ts";
 import type { NodeId } from "../../../../src/lib/base/ids.ts";

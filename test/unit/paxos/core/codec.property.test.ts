@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Packr } from "msgpackr";
 import { describe, expect, test } from "vitest";
 import type { Slot } from "../../../../src/lib/base/ids.ts";
@@ -320,8 +320,8 @@ describe("a number, reason or type outside its range is neither encoded nor deco
   });
 });
 
-test("a decoded message shares no memory with its bytes, nor one entry with another", () => {
-  const [first] = fc.sample(
+test("a decoded message shares no memory with its bytes, nor one entry with another", async () => {
+  const [first] = await fc.sample(
     anyEntries.filter(({ entries }) => entries.length === 3),
     { numRuns: 1, seed: 1 },
   );

@@ -1,5 +1,5 @@
 /** Voters, quorums, and the first state of a new cluster's disks. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../../src/lib/base/ids.ts";
 import { InvariantViolation } from "../../../../src/lib/base/invariant.ts";

@@ -62,7 +62,7 @@ class Cores {
   }
 
   input(id: number, ...inputs: readonly Input[]): void {
-    for (let next: readonly Input[] = inputs; next.length > 0; ) {
+    for (let next: readonly Input[] = inputs; next.length > 0;) {
       const effects = this.at(id).step(next, this.#nowMs);
       this.changes.push(...(effects.changes ?? []));
       this.proposals.push(...effects.proposals);

@@ -2,7 +2,7 @@
  * The forming messages, and the forming state on disk: valid values are decoded as they were
  * encoded, and invalid ones are refused in both directions.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Packr } from "msgpackr";
 import { describe, expect, test } from "vitest";
 import { type Codec, createCodec } from "../../../../src/lib/base/encoding/shape.ts";

@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import { cp, mkdtemp, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { slot } from "../../../../src/lib/base/ids.ts";
 import { createEntry } from "../../../../src/paxos/core/model/entry.ts";
@@ -87,7 +87,7 @@ describe.skipIf(await isRocksdbMissing())("after a crash, the RocksDB engine", (
 
   property(
     "refuses a changed byte, or has every write but the last",
-    fc.asyncProperty(anyOffset, fc.integer({ min: 1, max: 255 }), async (offset, bits) => {
+    fc.property(anyOffset, fc.integer({ min: 1, max: 255 }), async (offset, bits) => {
       const damaged = Buffer.from(log);
       damaged.writeUInt8(damaged.readUInt8(offset()) ^ bits, offset());
       await assertRefusedOrKept(damaged);
@@ -113,7 +113,7 @@ describe.skipIf(await isRocksdbMissing())("after a crash, the RocksDB engine", (
 
   property(
     "starts with the earlier writes if one was interrupted",
-    fc.asyncProperty(
+    fc.property(
       fc.oneof(fc.nat(WRITES.length - 1), fc.constantFrom(2, 5)),
       fc.nat(),
       fc.constantFrom("cut", "zeros at its end", "zeros at its start"),

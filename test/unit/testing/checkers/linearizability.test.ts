@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { createPrng } from "../../../../src/lib/base/prng.ts";
 import { property } from "../../../support/property.ts";
@@ -96,7 +96,7 @@ function simulate({
     if (type === "read") entry.result = list;
     else list = type === "write" ? [value] : [...list, value];
   };
-  for (let begun = 0; begun < operations || running.length > 0; ) {
+  for (let begun = 0; begun < operations || running.length > 0;) {
     now += random.next() < 0.7 ? 1 : 0;
     const pick = running[Math.floor(random.next() * running.length)];
     if (begun < operations && running.length < clients && random.next() < 0.6) {

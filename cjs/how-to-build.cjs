@@ -21,7 +21,7 @@ function explained(error) {
     Object.assign(new Error(message, { cause: error }), { code: error.code });
   if (error?.code === "ERR_REQUIRE_ESM" && !process.features.require_module) {
     return replace(
-      `Node ${process.versions.node} cannot require() tsoracle, which is an ES module: use Node 20.19, 22.12 or a later release`,
+      `Node ${process.versions.node} cannot require() tsoracle, which is an ES module: use Node 26 or later`,
     );
   }
   if (error?.code === "MODULE_NOT_FOUND" && error.message.includes("'../dist/")) {

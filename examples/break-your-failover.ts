@@ -181,7 +181,7 @@ async function checkNodes(cluster: Cluster, answers: Map<string, Uint8Array>): P
 
 const { SEED = "1", RUNS = "20" } = process.env;
 const anyRounds = fc.array(anyRound, { minLength: 1, maxLength: 4 });
-await fc.assert(fc.property(fc.nat(), anyRounds, runCase), {
+await fc.assert(fc.asyncProperty(fc.nat(), anyRounds, runCase), {
   seed: Number(SEED),
   numRuns: Number(RUNS),
   endOnFailure: true, // Remove this to shrink a failure, which can take minutes.

@@ -1,6 +1,6 @@
 /**
  * Checks that a tag, the package, the chart and the changelog name the same version, and that the
- * tests upgrade from the release before it. It has no dependencies, so Node 24 runs it in a fresh
+ * tests upgrade from the release before it. It has no dependencies, so Node runs it in a fresh
  * checkout.
  *
  *     npx tsx scripts/checks/check-release.ts v1.2.3

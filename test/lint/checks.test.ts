@@ -38,10 +38,11 @@ test("the workflow runs every part of `verify`, which runs every project of test
   }
 });
 
-test("the workflow tests the oldest supported Node, Node 22, the image's and the newest", () => {
+test("the workflow tests the image's Node, which is the oldest supported one, and the newest", () => {
   const oldest = /"node": ">=([\d.]+)/.exec(readFile("package.json"))?.[1];
   const image = /FROM node:(\d+)/.exec(readFile("deploy/docker/Dockerfile"))?.[1];
-  expect(workflow).toContain(`'["${image}"]' || '["${oldest}", "22", "${image}", "current"]'`);
+  expect(image).toBe(oldest);
+  expect(workflow).toContain(`'["${image}"]' || '["${image}", "current"]'`);
 });
 
 test("the workflow runs each group of `nightly` once, with a budget that ends before the job", () => {

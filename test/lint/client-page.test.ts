@@ -48,7 +48,7 @@ describe("docs/reference/client.md", () => {
     const text = rowsOf("Methods")
       .map(([, call = ""]) => call)
       .join(" ");
-    const inner = ["withUntrackedLease", "constructor", "close"];
+    const inner = ["constructor", "close"];
     for (const name of Object.getOwnPropertyNames(OracleClient.prototype).filter(
       (each) => !inner.includes(each),
     )) {

@@ -31,7 +31,7 @@ describe.each([
   test("agree with the licence of each installed package", () => {
     const installed = (name: string): string =>
       JSON.parse(readFile(`node_modules/${name}/package.json`)).license.replace(/^\((.*)\)$/, "$1");
-    // Kafka's client needs Node 22, so the checkout does not install it.
+    // Only `check-kafka.ts` installs Kafka's client.
     const present = rows.filter(([, name]) => name !== "@platformatic/kafka");
     expect(present.map(([, name = "", licence]) => `${name} ${licence}`)).toEqual(
       present.map(([, name = ""]) => `${name} ${installed(name)}`),

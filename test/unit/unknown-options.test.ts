@@ -175,7 +175,7 @@ const EXEMPT = [
   // private constructors and internal methods
   ...["AppNode", "FailoverCluster", "OracleClient", "OracleServer", "PaxosNode", "TestCluster"],
   ...["AppNode.inWorld", "OracleClient.inWorld", "OracleServer.inWorld", "MemoryNetwork.open"],
-  ...["OracleClient.overLink", "OracleClient.withUntrackedLease"],
+  "OracleClient.overLink",
   // errors
   ...["InvariantViolation", "OracleError", "SimulationFailure", "Violation"],
   // inherited, and tested on `TestCluster`

@@ -1,6 +1,5 @@
 /** The phases of an embedded application: which work it accepts, and how it closes or fails. */
 import { messageOf, OracleError } from "../../lib/base/errors.ts";
-import { withResolvers } from "../../lib/base/resolvers.ts";
 import type { Timers } from "../../lib/platform/timers.ts";
 import { DEFAULT_DEADLINE_MS } from "../node/options.ts";
 import type { EmbeddedLog } from "./options.ts";
@@ -22,7 +21,7 @@ export class EmbeddedLifeCycle {
   /** Settles once every part is closed, and rejects after a failure. */
   readonly done: Promise<void>;
   readonly #timers: Timers;
-  readonly #done = withResolvers<void>();
+  readonly #done = Promise.withResolvers<void>();
   readonly #stopped = new AbortController();
   /** The log is among the parts, because an open log would keep leading without serving. */
   readonly #parts: Closable[];

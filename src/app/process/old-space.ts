@@ -14,7 +14,6 @@ export interface HeapSettings {
   readonly memoryBytes: number;
   /** The limits of this worker thread, which are empty in the main thread. */
   readonly worker: ResourceLimits;
-  readonly nodeMajor: number;
 }
 
 const MIB = 1024 * 1024;
@@ -25,7 +24,6 @@ export function readHeapSettings(): HeapSettings {
     flags: [process.env["NODE_OPTIONS"], ...process.execArgv].join(" "),
     memoryBytes: Math.min(totalmem(), process.constrainedMemory?.() || Number.POSITIVE_INFINITY),
     worker: resourceLimits ?? {},
-    nodeMajor: Number.parseInt(process.versions.node, 10),
   };
 }
 
@@ -56,14 +54,13 @@ export function findOldSpaceLimit(settings: HeapSettings): MemoryLimit {
  * Estimates the size of the young generation. It consists of three semi-spaces, whose size V8
  * rounds up to a power of two.
  */
-function estimateYoungBytes({ totalBytes, flags, worker, nodeMajor }: HeapSettings): number {
+function estimateYoungBytes({ totalBytes, flags, worker }: HeapSettings): number {
   const semiSpaceMib = findFlag(flags, "max-semi-space-size");
   const flaggedBytes = 3 * 2 ** Math.ceil(Math.log2(semiSpaceMib)) * MIB;
   if (flaggedBytes > 0 && flaggedBytes < totalBytes) return flaggedBytes;
   // A worker reports its default size even if --max-heap-size has reduced it.
   const workerBytes = (worker.maxYoungGenerationSizeMb ?? Number.POSITIVE_INFINITY) * MIB;
   if (workerBytes < totalBytes) return workerBytes;
-  if (nodeMajor <= 22) return 48 * MIB;
   // A default semi-space has at most 64 MiB, and at most 1/32 of the old generation.
   return Math.min(192 * MIB, Math.max(48 * MIB, Math.ceil((3 * totalBytes) / 35)));
 }

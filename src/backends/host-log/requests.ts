@@ -1,5 +1,4 @@
 /** The proposals and barriers that wait for this node's next record. */
-import { type Resolvers, withResolvers } from "../../lib/base/resolvers.ts";
 import type { ProposalOutcome } from "../../log.ts";
 import type { Context } from "./context.ts";
 import { OVERHEAD_BYTES } from "./record.ts";
@@ -9,7 +8,7 @@ export interface Proposal {
   readonly settle: (outcome: ProposalOutcome) => void;
 }
 
-export type Barrier = Resolvers<void>;
+export type Barrier = PromiseWithResolvers<void>;
 
 const WAITING_MAX = { count: 16_384, bytes: 64 * 1024 * 1024 };
 
@@ -37,7 +36,7 @@ export class Requests {
     if (this.#proposals.size >= WAITING_MAX.count || this.#bytes >= WAITING_MAX.bytes) {
       return Promise.resolve({ type: "not-applied", reason: "overloaded" });
     }
-    const { promise, resolve: settle } = withResolvers<ProposalOutcome>();
+    const { promise, resolve: settle } = Promise.withResolvers<ProposalOutcome>();
     const proposal = { command: new Uint8Array(given), settle };
     this.#proposals.add(proposal);
     this.#bytes += given.length;
@@ -49,7 +48,7 @@ export class Requests {
   }
 
   addBarrier(): Promise<void> {
-    this.#barrier ??= withResolvers<void>();
+    this.#barrier ??= Promise.withResolvers<void>();
     return this.#barrier.promise;
   }
 

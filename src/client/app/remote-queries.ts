@@ -2,7 +2,6 @@
 
 import { Aborts } from "../../lib/base/aborts.ts";
 import { OracleError } from "../../lib/base/errors.ts";
-import { withResolvers } from "../../lib/base/resolvers.ts";
 import type { QueryRequest } from "../../lib/gen/tsoracle/app/v1/app.ts";
 import { runDetached } from "../../lib/platform/context.ts";
 import type { ClientTimers } from "../../lib/platform/timers.ts";
@@ -41,7 +40,7 @@ export class RemoteQueries {
         `${this.size} queries are waiting, which is the limit`,
       );
     }
-    const waiting = withResolvers<unknown>();
+    const waiting = Promise.withResolvers<unknown>();
     const stopTimer = this.#timers.afterKeepingAlive(deadlineMs, () => {
       waiting.reject(this.#explainDelay(request, waiting, deadlineMs));
     });

@@ -1,6 +1,5 @@
 /** Runs the application's database calls, with limits on their duration and their concurrency. */
 import { OracleError } from "../../lib/base/errors.ts";
-import { withResolvers } from "../../lib/base/resolvers.ts";
 import { captureContext } from "../../lib/platform/context.ts";
 import type { ClientTimers } from "../../lib/platform/timers.ts";
 
@@ -42,7 +41,7 @@ export class StatementQueue {
       );
     }
     const { timers, deadlineMs } = this.#limits;
-    const { promise, resolve, reject } = withResolvers<T>();
+    const { promise, resolve, reject } = Promise.withResolvers<T>();
     const cancel = timers.afterKeepingAlive(deadlineMs, () => reject(late(operation, deadlineMs)));
     const start = (): void => {
       // A query builder runs when it is awaited, so that must happen in the scope too.

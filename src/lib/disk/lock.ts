@@ -53,14 +53,7 @@ async function lockBySocket(directory: string, enqueue?: Enqueue): Promise<Direc
   const prefix = `\0tsoracle/lock/${dev}/${ino}`;
   // Some Node versions pad the name to the full address length and others do not. A name that
   // already has the full length is the same in all versions.
-  const releaseName = await takeName(directory, prefix.padEnd(SOCKET_NAME_BYTES, "\0")).catch(
-    (error: unknown) => {
-      if (!isErrno(error, "EINVAL")) throw error;
-      // libuv 1.49 and 1.50, as in Node 22.12 to 22.16 and 24.0, refuse zeros in a name. Only the
-      // lock inside the directory then excludes processes on other versions.
-      return takeName(directory, prefix);
-    },
-  );
+  const releaseName = await takeName(directory, prefix.padEnd(SOCKET_NAME_BYTES, "\0"));
   try {
     const inside = await lockInside(directory, enqueue);
     return {

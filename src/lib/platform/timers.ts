@@ -137,7 +137,7 @@ export function waitWith(
 
 /**
  * Runs `work` with a signal that is aborted when any of `signals` is, after `ms`, or when the work
- * finishes. It avoids `AbortSignal.any`, which leaks memory in some releases of Node 20.
+ * finishes.
  */
 export async function within<T>(
   signals: readonly AbortSignal[],

@@ -1,9 +1,8 @@
 import type { Epoch } from "../../lib/base/epoch.ts";
-import { type Resolvers, withResolvers } from "../../lib/base/resolvers.ts";
 import type { FencedStore } from "../driver.ts";
 
 /** A leadership check that several callers share. The first result resolves it. */
-interface Check extends Resolvers<boolean> {
+interface Check extends PromiseWithResolvers<boolean> {
   readonly epoch: Epoch;
 }
 
@@ -35,7 +34,7 @@ export class LeaderChecks {
         this.#filterWaiting((check) => check.epoch !== epoch),
         false,
       ); // their leadership has ended
-      this.#joinable = { epoch, ...withResolvers<boolean>() };
+      this.#joinable = { epoch, ...Promise.withResolvers<boolean>() };
       this.#waiting.add(this.#joinable);
     }
     this.#running ??= this.#runChecks();

@@ -59,7 +59,7 @@ export function mountOnGrpcJs(
  * Lifts a limit of Node's HTTP/2 server, which closes a connection after about 1,000 cancelled
  * calls with a GOAWAY that covers fewer calls than were processed. Clients then transparently retry
  * processed calls, which leaves gaps in sequences. grpc-js does not expose this limit, so it is set
- * in the internal options from which grpc-js creates its HTTP/2 server. Node 20 ignores it.
+ * in the internal options from which grpc-js creates its HTTP/2 server.
  */
 function allowResets(server: object): void {
   const options: unknown = Reflect.get(server, "commonServerOptions");

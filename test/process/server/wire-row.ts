@@ -5,7 +5,6 @@
 import { status } from "@grpc/grpc-js";
 import { beforeAll, describe, expect, test, vi } from "vitest";
 import { type Epoch, epoch } from "../../../src/lib/base/epoch.ts";
-import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import type { Submitted } from "../../../src/oracle/driver.ts";
 import type { OracleCommand, OracleOutcome } from "../../../src/oracle/rules/command.ts";
 import {
@@ -145,7 +144,7 @@ export const knowsNoLeader: Condition = async ({ driver, server }) => {
 /** Leads, and its take-over is on its way. */
 export const takesOver: Condition = async (served) => {
   await knowsNoLeader(served);
-  const { promise, resolve } = withResolvers<"committed">();
+  const { promise, resolve } = Promise.withResolvers<"committed">();
   served.driver.script(promise);
   served.driver.lead();
   for await (const state of served.server.states()) {

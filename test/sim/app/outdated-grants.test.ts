@@ -1,7 +1,6 @@
 /** Numbers, timestamps and fencing tokens of a cluster whose data has returned to an old copy. */
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import { HOUR_MS } from "../../../src/lib/platform/format.ts";
 import { listStoredLosses } from "../../../src/machine/losses.ts";
 import { physicalMsOf } from "../../../src/oracle/rules/timestamp.ts";
@@ -54,7 +53,7 @@ test("the high water rises before a loss is stored, even without a grant, and st
   await using run = await start({ archivers: [3] });
   const actions = await loseLongestLease(run, 3);
   // Delay the archive until the nodes have applied their startup entries, which take timestamps.
-  const hang = withResolvers<void>();
+  const hang = Promise.withResolvers<void>();
   run.volumeOf(3).before = () => hang.promise;
   await run.boot();
   await run.cluster.pass(10_000);
@@ -110,7 +109,7 @@ test("a restart with a hung archive delays no renewal, and raises nothing", asyn
   const { cluster } = run;
   const { id } = await cluster.node(1).oracle.acquireLease("worker", { ttlMs: 5_000 });
   cluster.kill(1);
-  run.volumeOf(1).before = () => withResolvers<void>().promise;
+  run.volumeOf(1).before = () => Promise.withResolvers<void>().promise;
   await run.boot();
   await cluster.serves();
   const began = cluster.now;

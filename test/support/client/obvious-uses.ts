@@ -7,7 +7,6 @@ import type {
   StoredRow,
   WithLeaseOptions,
 } from "../../../src/client/index.ts";
-import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 
 /** Long enough for no lease to expire on a busy machine, in ms. */
 export const TTL_MS = 120_000;
@@ -23,11 +22,11 @@ export class Holder {
   /** Rejects if the lease is refused. */
   readonly token: Promise<bigint>;
   hasStarted = false;
-  readonly #released = withResolvers<void>();
+  readonly #released = Promise.withResolvers<void>();
   readonly #done: Promise<void>;
 
   constructor(client: OracleClient, name: string, ifHeld: WithLeaseOptions["ifHeld"]) {
-    const started = withResolvers<bigint>();
+    const started = Promise.withResolvers<bigint>();
     this.token = started.promise;
     this.#done = client.withLease(name, { ifHeld, ttlMs: TTL_MS }, async ({ token }) => {
       this.hasStarted = true;

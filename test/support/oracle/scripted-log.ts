@@ -3,7 +3,6 @@ import { setImmediate as turnOver } from "node:timers/promises";
 import { entryOutcomeCodec, frameCodec, type Part } from "../../../src/envelope/frame.ts";
 import { epoch } from "../../../src/lib/base/epoch.ts";
 import { type NodeId, slot } from "../../../src/lib/base/ids.ts";
-import { type Resolvers, withResolvers } from "../../../src/lib/base/resolvers.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog } from "../../../src/log.ts";
 
 type ProposeOptions = Parameters<ReplicatedLog["propose"]>[1];
@@ -11,14 +10,14 @@ type ProposeOptions = Parameters<ReplicatedLog["propose"]>[1];
 interface Proposed {
   readonly parts: readonly Part[];
   readonly options: ProposeOptions;
-  readonly answer: Resolvers<ProposalOutcome>;
+  readonly answer: PromiseWithResolvers<ProposalOutcome>;
 }
 
 export class ScriptedLog implements ReplicatedLog {
   /** Every proposed entry, in order. */
   readonly proposed: Proposed[] = [];
   /** Barriers and confirmations that have no answer yet. */
-  readonly reads: Resolvers<boolean>[] = [];
+  readonly reads: PromiseWithResolvers<boolean>[] = [];
   /** Channels that a member lacks. */
   readonly unknown = new Set<string>();
   #settled = 0;
@@ -29,7 +28,7 @@ export class ScriptedLog implements ReplicatedLog {
   }
 
   propose(entry: Uint8Array, options?: ProposeOptions): Promise<ProposalOutcome> {
-    const answer = withResolvers<ProposalOutcome>();
+    const answer = Promise.withResolvers<ProposalOutcome>();
     this.proposed.push({ parts: frameCodec.decode(entry), options, answer });
     return answer.promise;
   }
@@ -54,7 +53,7 @@ export class ScriptedLog implements ReplicatedLog {
   }
 
   confirm(): Promise<boolean> {
-    const read = withResolvers<boolean>();
+    const read = Promise.withResolvers<boolean>();
     this.reads.push(read);
     return read.promise;
   }

@@ -4,7 +4,6 @@
  */
 import type { Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
-import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import { decodeRequest, type HelloFrame } from "../../../src/paxos/transport/frames.ts";
 import type { Lane } from "../../../src/paxos/transport/transport.ts";
 import { FaultProxy, type Filter, type Filters } from "../wire/fault-proxy.ts";
@@ -32,7 +31,7 @@ export class PeerLinks {
   readonly #held = new Set<string>();
   readonly #stalledLanes = new Set<string>();
   readonly #delays = new Map<string, number>();
-  #healed = withResolvers<void>();
+  #healed = Promise.withResolvers<void>();
 
   /**
    * @param portOf returns the port of the node itself, whenever it is dialled
@@ -101,7 +100,7 @@ export class PeerLinks {
     this.#delays.clear();
     for (const connection of this.#connections) connection.isStalled = false;
     this.#healed.resolve();
-    this.#healed = withResolvers();
+    this.#healed = Promise.withResolvers();
   }
 
   close(): void {

@@ -3,7 +3,6 @@ import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Prng } from "../../../src/lib/base/prng.ts";
-import { type Resolvers, withResolvers } from "../../../src/lib/base/resolvers.ts";
 import { reservePort } from "../processes/ports.ts";
 
 /** The faults in one direction of a connection. Later chunks wait for a returned promise. */
@@ -39,7 +38,7 @@ export class FaultProxy {
   readonly #sockets = new Set<Socket>();
   #target: Target = "";
   #server: Server | undefined;
-  #held: Resolvers<void> | undefined;
+  #held: PromiseWithResolvers<void> | undefined;
 
   /** Refuses connections until `open`. @param port from `reservePort` */
   constructor(port: number, filtersOf: FiltersOf = () => ({})) {
@@ -78,7 +77,7 @@ export class FaultProxy {
   /** While the proxy is held, it forwards no connection, data or close. */
   hold(isHeld: boolean): void {
     if (isHeld) {
-      this.#held ??= withResolvers();
+      this.#held ??= Promise.withResolvers();
     } else {
       this.#held?.resolve();
       this.#held = undefined;

@@ -1,4 +1,3 @@
-import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import { ClientSocket } from "../../../src/lib/grpc/client-socket.ts";
 import type { CallEnd } from "../../../src/lib/grpc/core/client-call.ts";
 import type { ClientStream } from "../../../src/lib/grpc/core/client-stream.ts";
@@ -42,8 +41,8 @@ export class Caller {
 
   private constructor(connected: Dialled, port: number, isSecure: boolean) {
     if (connected.type === "failed") throw new Error(connected.details);
-    const gone = withResolvers<string>();
-    const closed = withResolvers<void>();
+    const gone = Promise.withResolvers<string>();
+    const closed = Promise.withResolvers<void>();
     this.socket = new ClientSocket(connected.socket, {
       messageMax: MESSAGE_MAX,
       keepaliveMs: NEVER_MS,
@@ -96,13 +95,13 @@ export class Caller {
     onSent = () => undefined,
   }: CallOptions & { readonly onSent?: () => void } = {}): OpenCall {
     const messages: Buffer[] = [];
-    const ended = withResolvers<CallEnd>();
-    let next = withResolvers<Buffer>();
+    const ended = Promise.withResolvers<CallEnd>();
+    let next = Promise.withResolvers<Buffer>();
     const onMessage = (octets: Uint8Array): void => {
       const message = Buffer.from(octets);
       messages.push(message);
       next.resolve(message);
-      next = withResolvers();
+      next = Promise.withResolvers();
     };
     const stream = this.socket.stream(this.head({ path, metadata }), {
       onMessage,

@@ -4,7 +4,6 @@ import { defineMachine, type Table, type Transaction, table } from "../../../src
 import { HELD_PROMISES_MAX } from "../../../src/app/process/started-promises.ts";
 import { Supervisor } from "../../../src/app/process/supervisor.ts";
 import { type LogFields, silentLogger } from "../../../src/lib/base/logger.ts";
-import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import { realTimers } from "../../../src/lib/platform/timers.ts";
 import { encodeValue } from "../../../src/machine/encoding/values.ts";
 import { runCommand } from "../../../src/machine/transaction.ts";
@@ -238,7 +237,7 @@ test.each<readonly [string, () => Promise<unknown>]>([
 );
 
 test("a rejection after the turn is only logged", async () => {
-  const { promise, resolve } = withResolvers<void>();
+  const { promise, resolve } = Promise.withResolvers<void>();
   const outcome = await callBetweenOthers(() => promise.then(() => raise("late")), resolve);
   expect(outcome).toEqual({ error: undefined, events: ["command-promise-rejected"] });
 });

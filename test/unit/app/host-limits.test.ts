@@ -14,25 +14,24 @@ describe("the old generation", () => {
   const PERCENT = "--max-old-space-size-percentage";
 
   test.each([
-    [20, "", {}, 4144, 4096, "V8"],
-    [24, "", {}, 4288, 4096, "V8"],
-    [24, "", {}, 1120, 1024, "V8"],
-    [24, "--max-semi-space-size=100", {}, 4480, 4096, "V8"],
-    [24, `${SIZE}=100 --max_old_space_size=300`, {}, 492, 300, `${SIZE}=300`],
-    [24, `${SIZE}=8000`, {}, 4288, 4096, "V8"],
-    [24, `${PERCENT}=2 ${SIZE}=300`, {}, 674, 482, `${PERCENT}=2`],
-    [24, `${PERCENT} 0.5`, {}, 312, 120, `${PERCENT}=0.5`],
-    [20, "", worker(48, 128), 176, 128, "resourceLimits"],
-    [24, "", worker(192, 128), 320, 128, "resourceLimits"],
-    [26, "", worker(10, 128), 140, 128, "resourceLimits"],
-    [24, `${SIZE}=300`, worker(192, 128), 492, 300, `${SIZE}=300`],
+    ["", {}, 4288, 4096, "V8"],
+    ["", {}, 1120, 1024, "V8"],
+    ["--max-semi-space-size=100", {}, 4480, 4096, "V8"],
+    [`${SIZE}=100 --max_old_space_size=300`, {}, 492, 300, `${SIZE}=300`],
+    [`${SIZE}=8000`, {}, 4288, 4096, "V8"],
+    [`${PERCENT}=2 ${SIZE}=300`, {}, 674, 482, `${PERCENT}=2`],
+    [`${PERCENT} 0.5`, {}, 312, 120, `${PERCENT}=0.5`],
+    ["", worker(48, 128), 176, 128, "resourceLimits"],
+    ["", worker(192, 128), 320, 128, "resourceLimits"],
+    ["", worker(10, 128), 140, 128, "resourceLimits"],
+    [`${SIZE}=300`, worker(192, 128), 492, 300, `${SIZE}=300`],
     // The process has a flag, which a worker with its own execArgv does not see.
-    [24, "", worker(192, 4096), 492, 300, "V8"],
+    ["", worker(192, 4096), 492, 300, "V8"],
   ])(
-    "Node %i with flags '%s', worker limits %j and a heap of %i MiB has %i MiB",
-    (nodeMajor, flags, worker, totalMib, mib, source) => {
+    "a process with flags '%s', worker limits %j and a heap of %i MiB has %i MiB",
+    (flags, worker, totalMib, mib, source) => {
       const sizes = { totalBytes: totalMib * MIB, memoryBytes: 24_102 * MIB };
-      expect(findOldSpaceLimit({ nodeMajor, flags, worker, ...sizes })).toEqual({
+      expect(findOldSpaceLimit({ flags, worker, ...sizes })).toEqual({
         bytes: mib * MIB,
         source: expect.stringContaining(source),
       });

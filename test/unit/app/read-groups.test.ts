@@ -2,14 +2,13 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { Reads } from "../../../src/app/calls/reads.ts";
-import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import { realTimers } from "../../../src/lib/platform/timers.ts";
 
 function start() {
   const barriers: (() => void)[] = [];
   const timeouts = new Set<() => void>();
   const barrier = () => {
-    const { promise, resolve } = withResolvers<void>();
+    const { promise, resolve } = Promise.withResolvers<void>();
     barriers.push(resolve);
     return promise;
   };

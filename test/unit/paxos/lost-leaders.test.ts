@@ -2,7 +2,6 @@
 
 import { afterEach, expect, test } from "vitest";
 import { createPrng, prngFrom } from "../../../src/lib/base/prng.ts";
-import { type Resolvers, withResolvers } from "../../../src/lib/base/resolvers.ts";
 import { defineTransport } from "../../../src/paxos/transport/transport.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
@@ -48,7 +47,7 @@ test.each([0, 20, 100, 400])(
 
 test("a restarted node that is still applying a long log lets another one lead (E4)", async () => {
   world = new NodeWorld(3, 1);
-  let reads: Resolvers<void> | undefined;
+  let reads: PromiseWithResolvers<void> | undefined;
   const before = ({ name }: { readonly name: string }) =>
     name === "readPart" ? reads?.promise : undefined;
   world.setDisk(3, new FaultyDisk({ before }));
@@ -74,7 +73,7 @@ test("a restarted node that is still applying a long log lets another one lead (
   await world.start(3, {
     random: prngFrom(() => 0),
     transport: defineTransport((identity, receiver) => {
-      reads = withResolvers(); // the log is open by now, and its entries are read again to be applied
+      reads = Promise.withResolvers(); // the log is open by now, and its entries are read again to be applied
       return world.network.transport("node-3:7000")(identity, receiver);
     }),
   });

@@ -1,6 +1,5 @@
 /** Conditions that the leader checks itself: exclusive leases, and creating a sequence. */
 import { describe, expect, test, vi } from "vitest";
-import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import { Status } from "../../../src/lib/grpc/core/status.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { LeaseQueues } from "../../../src/server/requests/lease-queues.ts";
@@ -74,7 +73,7 @@ describe("an exclusive lease", () => {
     const world = await startServing();
     const { id } = value(await ask(world, 1n)).lease;
     await world.elapse(9_950);
-    const slow = withResolvers<"committed">();
+    const slow = Promise.withResolvers<"committed">();
     world.driver.script(slow.promise);
     const renewed = world.serving.renewLease(BigInt(id));
     await world.elapse(100);
@@ -87,7 +86,7 @@ describe("an exclusive lease", () => {
 
   test("is not granted to a request that has waited behind others for 30 seconds", async () => {
     const world = await startServing();
-    const slow = withResolvers<"committed">();
+    const slow = Promise.withResolvers<"committed">();
     world.driver.script(slow.promise);
     const first = ask(world, 1n);
     const expired = ask(world, 2n);
@@ -211,7 +210,7 @@ describe("creating a sequence", () => {
 
   test("returns one that a request for numbers creates at the same time", async () => {
     const world = await startServing();
-    const slow = withResolvers<"committed">();
+    const slow = Promise.withResolvers<"committed">();
     world.driver.script(slow.promise);
     void world.serving.getBlocks([{ key: "k", count: 2 }]);
     await settle();

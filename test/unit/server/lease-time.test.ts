@@ -1,7 +1,6 @@
 /** How long leases last, whatever the leaders' wall clocks read. */
 import { expect, test } from "vitest";
 import { epoch } from "../../../src/lib/base/epoch.ts";
-import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import { START_MS } from "../../support/oracle/served.ts";
 import {
   LEASE,
@@ -145,7 +144,7 @@ test("lease bounds need no separate command, and share one if the clocks differ"
 
 test("a lease that is on its way to the store when the same leadership is announced again does not end early", async () => {
   const world = await startServing();
-  const commit = withResolvers<"committed">();
+  const commit = Promise.withResolvers<"committed">();
   world.driver.script(commit.promise);
   const asked = world.serving.acquireLease(LEASE);
   await settle();
@@ -198,7 +197,7 @@ test("a take-over whose leadership has ended submits nothing more, although the 
   const world = await startServing();
   world.driver.loseLeader();
   await settle();
-  const slow = withResolvers<boolean>();
+  const slow = Promise.withResolvers<boolean>();
   let confirmations = 0;
   world.driver.confirms = () => (confirmations++ === 0 ? slow.promise : true);
   world.driver.lead(epoch(1n));

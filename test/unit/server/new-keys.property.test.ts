@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import { NodeServiceDefinition } from "../../../src/lib/gen/tsoracle/node/v1/node.ts";
 import { TsoServiceDefinition } from "../../../src/lib/gen/tsoracle/v1/tso.ts";
 import { Status } from "../../../src/lib/grpc/core/status.ts";
@@ -129,7 +128,7 @@ property(
 
 test.each(WAYS)("%s waits for a creation that is in flight", async (way) => {
   const driver = memoryDriver();
-  const released = withResolvers<void>();
+  const released = Promise.withResolvers<void>();
   const submit: typeof driver.submit = async (command) => {
     if (command.type === "sequence-init") await released.promise;
     return driver.submit(command);

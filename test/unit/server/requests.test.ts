@@ -1,7 +1,6 @@
 /** Requests that the driver decides, sequences and leases, and the bound on how many may wait. */
 import { describe, expect, test } from "vitest";
 import { epoch } from "../../../src/lib/base/epoch.ts";
-import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import { Status } from "../../../src/lib/grpc/core/status.ts";
 import { commandCodec } from "../../../src/oracle/rules/codec.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
@@ -182,7 +181,7 @@ describe("the work that waits for the driver", () => {
 
   test("has a bound across sequences, leases and timestamps, and requests are accepted again when the driver has answered", async () => {
     const world = await startServing({ pendingMax: 3 });
-    const commit = withResolvers<"committed">();
+    const commit = Promise.withResolvers<"committed">();
     world.driver.script(commit.promise);
     const sequence = world.serving.getBlocks([{ key: "k", count: 1 }]);
     const lease = world.serving.acquireLease(LEASE);
@@ -209,7 +208,7 @@ describe("the work that waits for the driver", () => {
 
   test("includes requests that wait for a confirmation", async () => {
     const world = await startServing({ pendingMax: 2 });
-    const confirmed = withResolvers<boolean>();
+    const confirmed = Promise.withResolvers<boolean>();
     world.driver.confirms = () => confirmed.promise;
     const waiting = [world.serving.getTs(1), world.serving.readView()];
     const full = "2 requests wait for the log (limit 2)";
@@ -237,7 +236,7 @@ describe("the work that waits for the driver", () => {
     const take = (name: string) =>
       world.serving.claims.take([{ type: "claim", blocks: [{ key: "k", count: 1 }], name }]);
     for (const name of ["the first", "a later one"]) {
-      const commit = withResolvers<"committed">();
+      const commit = Promise.withResolvers<"committed">();
       world.driver.script(commit.promise);
       const waiting = take(name);
       await settle();
@@ -254,7 +253,7 @@ describe("the work that waits for the driver", () => {
 
   test("a request that the rules refuse never waits", async () => {
     const world = await startServing({ pendingMax: 1 });
-    const commit = withResolvers<"committed">();
+    const commit = Promise.withResolvers<"committed">();
     world.driver.script(commit.promise);
     void world.serving.getBlocks([{ key: "k", count: 1 }]);
     await settle();
@@ -336,7 +335,7 @@ describe("leases", () => {
   test("upkeep submits one command at a time, and another after a failure", async () => {
     const world = await startServing();
     value(await world.serving.acquireLease({ ...LEASE, ttlMs: 5_000n }));
-    const commit = withResolvers<Error>();
+    const commit = Promise.withResolvers<Error>();
     world.driver.script(commit.promise);
     world.clock.now += 5_000;
     await world.pass(5_000);

@@ -1,7 +1,6 @@
 /** The fence, and how serving ends, without gRPC, real time or real storage. */
 import { describe, expect, test } from "vitest";
 import { epoch } from "../../../src/lib/base/epoch.ts";
-import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import type { Submitted } from "../../../src/oracle/driver.ts";
 import type { OracleOutcome } from "../../../src/oracle/rules/command.ts";
 import { PHYSICAL_MS_MAX } from "../../../src/oracle/rules/timestamp.ts";
@@ -39,7 +38,7 @@ async function expectNothingServed(world: ServingWorld): Promise<void> {
 
 describe("taking over", () => {
   test("serves nothing before its take-over is applied, and then from the floor that the take-over gave", async () => {
-    const taken = withResolvers<"committed">();
+    const taken = Promise.withResolvers<"committed">();
     const world = runServing({ memory: { highWater: START_MS + 40 } });
     world.driver.script(taken.promise);
     await settle();
@@ -99,7 +98,7 @@ describe("taking over", () => {
   });
 
   test("the newest event wins over a take-over in flight", async () => {
-    const first = withResolvers<"committed">();
+    const first = Promise.withResolvers<"committed">();
     const world = runServing();
     world.driver.script(first.promise);
     await settle();
@@ -128,7 +127,7 @@ describe("taking over", () => {
       { role: "unknown", hint: {} },
     ],
   ])("a take-over that is applied after %s serves nothing", async (_, happens, state) => {
-    const taken = withResolvers<"committed">();
+    const taken = Promise.withResolvers<"committed">();
     const world = runServing();
     world.driver.script(taken.promise);
     await settle();
@@ -421,7 +420,7 @@ describe("stopping", () => {
 
   test("requests that wait for the driver are still answered", async () => {
     const world = await startServing();
-    const commit = withResolvers<"committed">();
+    const commit = Promise.withResolvers<"committed">();
     world.driver.script(commit.promise);
     const blocks = world.serving.getBlocks([{ key: "k", count: 2 }]);
     await settle();

@@ -5,7 +5,6 @@
  */
 import type { Epoch } from "../../../src/lib/base/epoch.ts";
 import { slot } from "../../../src/lib/base/ids.ts";
-import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import type { AppliedAt, Leadership, ProposalOutcome, ReplicatedLog } from "../../../src/log.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import type { SharedProcess, SharedRow } from "../../support/oracle/shared-store.ts";
@@ -51,7 +50,7 @@ export class SharedLog implements ReplicatedLog {
     const epoch = this.#establishEpoch();
     if (epoch === undefined) return { type: "not-applied", reason: "not-leader" };
     if ((options.epoch ?? epoch) !== epoch) return { type: "not-applied", reason: "epoch-differs" };
-    const { promise, resolve } = withResolvers<ProposalOutcome>();
+    const { promise, resolve } = Promise.withResolvers<ProposalOutcome>();
     this.#proposers.push(resolve);
     this.#lastProposal = this.#lastProposal.then(() => this.#decide(command, epoch)).then(resolve);
     return promise;

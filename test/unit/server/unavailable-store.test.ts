@@ -2,7 +2,6 @@
 import { describe, expect, test } from "vitest";
 import type { Epoch } from "../../../src/lib/base/epoch.ts";
 import type { LogFields } from "../../../src/lib/base/logger.ts";
-import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import { Status } from "../../../src/lib/grpc/core/status.ts";
 import type { Committed, FencedStore } from "../../../src/oracle/driver.ts";
 import { storeDriverOnTimers } from "../../../src/oracle/drivers/store.ts";
@@ -127,7 +126,7 @@ describe("a store that names this server as the leader", () => {
   test("stays unavailable if its election recovers while a write still fails", async () => {
     const { process, faults, timers, next, events } = await start();
     await next();
-    const answered = withResolvers<Committed>();
+    const answered = Promise.withResolvers<Committed>();
     faults.commit = () => answered.promise;
     void next();
     await timers.pass(1_000);
@@ -154,7 +153,7 @@ describe("a store that names this server as the leader", () => {
 
   test("is unavailable while a commit hangs, whose caller still learns the outcome", async () => {
     const { serving, faults, timers, next } = await start();
-    const answered = withResolvers<undefined>();
+    const answered = Promise.withResolvers<undefined>();
     faults.commit = () => answered.promise;
     const waiting = next();
     await settle();
@@ -212,7 +211,7 @@ describe("a store that names this server as the leader", () => {
 
   test("is not blamed for a pause of this process", async () => {
     const { faults, timers, next, events } = await start();
-    const timedOut = withResolvers<void>();
+    const timedOut = Promise.withResolvers<void>();
     faults.commit = () => timedOut.promise.then(() => Promise.reject(new Error("timed out")));
     const waiting = next();
     await settle();
@@ -261,7 +260,7 @@ describe("opening the store", () => {
   });
 
   test("may take long in a store that does not report its progress", async () => {
-    const opened = withResolvers<void>();
+    const opened = Promise.withResolvers<void>();
     const { serving, timers, events } = await start({ open: () => opened.promise });
     await timers.pass(10_000);
     opened.resolve();

@@ -1,7 +1,6 @@
 /** The clock, the window, and the confirmation of leadership, on a clock that the test moves. */
 import { describe, expect, test } from "vitest";
 import { type Epoch, epoch } from "../../../src/lib/base/epoch.ts";
-import { type Resolvers, withResolvers } from "../../../src/lib/base/resolvers.ts";
 import type { Submitted } from "../../../src/oracle/driver.ts";
 import { packed, START_MS } from "../../support/oracle/served.ts";
 import {
@@ -64,7 +63,7 @@ describe("the clock", () => {
 
   test("a wrong reading during an extension is never recorded, even if the clock has since been corrected", async () => {
     const world = await startServing();
-    const commit = withResolvers<"committed">();
+    const commit = Promise.withResolvers<"committed">();
     world.driver.script(commit.promise);
     world.clock.now = START_MS + 1_001;
     const first = world.serving.getTs(1);
@@ -243,12 +242,12 @@ describe("the window", () => {
   });
 
   /** Lets the test answer `advance` instead of the rules. */
-  function holdAdvances(world: ServingWorld): Resolvers<Submitted>[] {
-    const held: Resolvers<Submitted>[] = [];
+  function holdAdvances(world: ServingWorld): PromiseWithResolvers<Submitted>[] {
+    const held: PromiseWithResolvers<Submitted>[] = [];
     const { submit } = world.driver;
     world.driver.submit = (command) => {
       if (command.type !== "advance") return submit(command);
-      const answer = withResolvers<Submitted>();
+      const answer = Promise.withResolvers<Submitted>();
       held.push(answer);
       return answer.promise;
     };
@@ -352,10 +351,10 @@ describe("the window", () => {
 
 describe("confirmation", () => {
   /** Lets the test answer confirmations. */
-  function holdConfirmations(world: ServingWorld): Resolvers<boolean>[] {
-    const held: Resolvers<boolean>[] = [];
+  function holdConfirmations(world: ServingWorld): PromiseWithResolvers<boolean>[] {
+    const held: PromiseWithResolvers<boolean>[] = [];
     world.driver.confirms = () => {
-      const answer = withResolvers<boolean>();
+      const answer = Promise.withResolvers<boolean>();
       held.push(answer);
       return answer.promise;
     };
@@ -366,7 +365,7 @@ describe("confirmation", () => {
     const world = await startServing();
     const before = await takeTimestamp(world);
     const asked: Epoch[] = [];
-    const answer = withResolvers<boolean>();
+    const answer = Promise.withResolvers<boolean>();
     world.driver.confirms = (leadership) => {
       asked.push(leadership);
       return asked.length === 1 ? answer.promise : true;
@@ -511,7 +510,7 @@ test("a lease that waits for the high water when the leadership ends is answered
   world.clock.now += DAY_MS;
   world.driver.lead();
   await settle();
-  const commit = withResolvers<"committed">();
+  const commit = Promise.withResolvers<"committed">();
   world.driver.script(commit.promise);
   const asked = world.serving.acquireLease(LEASE);
   await settle();

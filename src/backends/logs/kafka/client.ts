@@ -94,7 +94,7 @@ export interface Client {
   readonly deleteRecordsV1: Request<[topics: object[], timeoutMs: number], unknown>;
 }
 
-const NEEDS = "the Kafka backend needs @platformatic/kafka 2.15 or later, on Node 22.22 or later";
+const NEEDS = "the Kafka backend needs @platformatic/kafka 2.15 or later";
 const INSTALL = "run `npm install @platformatic/kafka@2`";
 
 /** @throws OracleError TSO_INVALID_OPTION */

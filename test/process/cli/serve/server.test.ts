@@ -11,7 +11,6 @@ import { afterEach, describe, expect, test, vi } from "vitest";
 import { epoch } from "../../../../src/lib/base/epoch.ts";
 import { OracleError } from "../../../../src/lib/base/errors.ts";
 import type { LogFields, Logger } from "../../../../src/lib/base/logger.ts";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import { memoryDriver } from "../../../../src/oracle/drivers/memory.ts";
 import {
   type ListenOptions,
@@ -175,7 +174,7 @@ describe("attached to a host's own server", () => {
     });
   });
 
-  test("thousands of cancelled calls close the connection only on Node 20", async () => {
+  test("thousands of cancelled calls do not close the connection", async () => {
     const { port } = await hosted();
     const session = await openSession(`127.0.0.1:${port}`);
     const ended = new Promise((resolve) => session.on("close", () => resolve("ended")));
@@ -198,7 +197,7 @@ describe("attached to a host's own server", () => {
       ]);
     }
     session.destroy();
-    expect(fate).toBe(Number(process.versions.node.split(".")[0]) < 22 ? "ended" : "open");
+    expect(fate).toBe("open");
   });
 
   test("closing stops the oracle, and leaves the host's server running", async () => {
@@ -218,8 +217,8 @@ describe("attached to a host's own server", () => {
 describe("closing", () => {
   /** A sequence request that has reached the driver, whose commit waits. */
   async function inFlight({ driver, client }: Served) {
-    const commit = withResolvers<"committed">();
-    const arrived = withResolvers<undefined>();
+    const commit = Promise.withResolvers<"committed">();
+    const arrived = Promise.withResolvers<undefined>();
     driver.script(commit.promise);
     driver.answer = () => {
       arrived.resolve(undefined);

@@ -9,7 +9,6 @@ import { createNumbering } from "../../../../src/client/numbering/numbering.ts";
 import { readPage } from "../../../../src/client/numbering/rows.ts";
 import { BATCH_ROWS } from "../../../../src/client/numbering/statements.ts";
 import { textOf } from "../../../../src/client/sequences/lost-request.ts";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import { realTimers } from "../../../../src/lib/platform/timers.ts";
 import { InvoiceTable, type Oracle, startOracle } from "../../../support/client/invoice-table.ts";
 import { START_MS } from "../../../support/oracle/served.ts";
@@ -271,8 +270,8 @@ describe("sweepEvery", () => {
 
   test("stops after the rows in flight, and starts no others", async () => {
     for (let id = 0; id < BATCH_ROWS + 100; id++) table.insert(id);
-    const entered = withResolvers<void>();
-    const released = withResolvers<void>();
+    const entered = Promise.withResolvers<void>();
+    const released = Promise.withResolvers<void>();
     const store: NumberingTable["store"] = async (rows) => {
       entered.resolve();
       await released.promise;

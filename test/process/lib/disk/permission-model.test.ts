@@ -20,12 +20,7 @@ try {
   console.log(error.message);
 }`;
 
-const known = process.allowedNodeEnvironmentFlags;
-const MODEL = [
-  known.has("--permission") ? "--permission" : "--experimental-permission",
-  ...(known.has("--allow-net") ? ["--allow-net"] : []),
-  `--allow-fs-read=${ROOT}`,
-];
+const MODEL = ["--permission", "--allow-net", `--allow-fs-read=${ROOT}`];
 
 function runNode(flags: readonly string[], ...program: readonly string[]): string {
   const args = [...MODEL, ...flags, "--no-warnings", "--input-type=module", "--eval", ...program];

@@ -10,7 +10,6 @@ import {
   status,
 } from "@grpc/grpc-js";
 import { afterEach, describe, expect, test } from "vitest";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import { Status } from "../../../../src/lib/grpc/core/status.ts";
 import { readPem } from "../../../support/tls-fixtures.ts";
 import { Caller } from "../../../support/wire/grpc-caller.ts";
@@ -190,8 +189,8 @@ describe("how calls end", () => {
   test.each(["after it began", "after the first response"])(
     "a call that is cancelled %s is cancelled for its method",
     async (when) => {
-      const opened = withResolvers<void>();
-      const cancelled = withResolvers<void>();
+      const opened = Promise.withResolvers<void>();
+      const cancelled = Promise.withResolvers<void>();
       const caller = await calling({
         stream: (call) => {
           call.on("data", (message) => call.write(message));
@@ -212,8 +211,8 @@ describe("how calls end", () => {
   );
 
   test("a unary call that is given up is cancelled for its method, and never answered", async () => {
-    const begun = withResolvers<void>();
-    const cancelled = withResolvers<void>();
+    const begun = Promise.withResolvers<void>();
+    const cancelled = Promise.withResolvers<void>();
     let isFirst = true;
     const caller = await calling({
       unary: (call, done) => {
@@ -236,7 +235,7 @@ describe("how calls end", () => {
   });
 
   test("a server that is shut down ends the connection behind its last answer", async () => {
-    const begun = withResolvers<sendUnaryData<Buffer>>();
+    const begun = Promise.withResolvers<sendUnaryData<Buffer>>();
     const server = new Server();
     server.addService(SERVICE, {
       unary: (_: unknown, done: sendUnaryData<Buffer>) => begun.resolve(done),
@@ -321,7 +320,7 @@ describe("streams", () => {
   test("a method that does not read holds our client back, and gets everything once it does", async () => {
     const count = 400;
     const bytes = 8 * 1024;
-    const begun = withResolvers<Duplex>();
+    const begun = Promise.withResolvers<Duplex>();
     const caller = await calling({ stream: begun.resolve });
     await caller.unary(pattern(1)); // now the call begins immediately
     let sent = 0;

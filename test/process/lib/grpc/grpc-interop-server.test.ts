@@ -16,7 +16,6 @@ import {
   status,
 } from "@grpc/grpc-js";
 import { afterEach, describe, expect, test } from "vitest";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import type {
   Method,
   ServerStream,
@@ -261,8 +260,8 @@ describe("how calls end", () => {
   test.each(["after it began", "after the first response"])(
     "a call that is cancelled %s is lost for its method",
     async (when) => {
-      const opened = withResolvers<void>();
-      const lost = withResolvers<string>();
+      const opened = Promise.withResolvers<void>();
+      const lost = Promise.withResolvers<string>();
       const client = await calling(
         streaming(() => {
           opened.resolve();
@@ -284,7 +283,7 @@ describe("how calls end", () => {
   );
 
   test("a deadline that passes while the method sleeps", async () => {
-    const lost = withResolvers<string>();
+    const lost = Promise.withResolvers<string>();
     const client = await calling(
       streaming(() => ({
         onMessage: () => undefined,
@@ -412,7 +411,7 @@ describe("streams", () => {
   test("a method that pauses is sent one window, and gets everything once it continues", async () => {
     const count = 200;
     const got: Buffer[] = [];
-    const paused = withResolvers<ServerStream>();
+    const paused = Promise.withResolvers<ServerStream>();
     const client = await calling(
       streaming((stream) => {
         stream.pause();

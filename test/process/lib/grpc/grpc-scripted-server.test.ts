@@ -7,7 +7,6 @@ import { constants, createServer, type ServerHttp2Stream, type ServerOptions } f
 import type { AddressInfo } from "node:net";
 import { gzipSync } from "node:zlib";
 import { afterEach, describe, expect, test } from "vitest";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import { Status } from "../../../../src/lib/grpc/core/status.ts";
 import { Caller } from "../../../support/wire/grpc-caller.ts";
 import { LARGE, marks, pattern } from "../../../support/wire/grpc-peers.ts";
@@ -106,7 +105,7 @@ describe("RST_STREAM", () => {
 
 test("PINGs around a response are acknowledged with their payloads", async () => {
   const pongs: Buffer[] = [];
-  const last = withResolvers<void>();
+  const last = Promise.withResolvers<void>();
   const ping = (stream: ServerHttp2Stream, next: () => void): void => {
     stream.session?.ping(pattern(8, pongs.length), (_, __, payload) => {
       pongs.push(payload);
@@ -150,7 +149,7 @@ describe("a server that takes one call at a time", () => {
   });
 
   test("a call that is given up makes room for the next", async () => {
-    const begun = withResolvers<void>();
+    const begun = Promise.withResolvers<void>();
     const caller = await calling(
       (stream, at) => {
         if (at === 0) begun.resolve();
@@ -170,7 +169,7 @@ describe("a server that takes one call at a time", () => {
   });
 
   test("never receives a call that was cancelled while it waited", async () => {
-    const held = withResolvers<ServerHttp2Stream>();
+    const held = Promise.withResolvers<ServerHttp2Stream>();
     let calls = 0;
     const caller = await calling(
       (stream, at) => {

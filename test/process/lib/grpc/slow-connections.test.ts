@@ -6,7 +6,6 @@ import { setTimeout as delay } from "node:timers/promises";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { fetchStatus } from "../../../../src/cli/remote/leader-calls.ts";
 import type { NodeId } from "../../../../src/lib/base/ids.ts";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import type { Connected } from "../../../../src/lib/grpc/channel.ts";
 import { createChannel } from "../../../../src/lib/grpc/create-channel.ts";
 import { connectToAny, type TcpResult } from "../../../../src/lib/net/addresses.ts";
@@ -76,7 +75,7 @@ describe("a client", () => {
 
   test("waits for one lookup, and names it", async () => {
     const { port } = await openNode(2);
-    const answer = withResolvers<void>();
+    const answer = Promise.withResolvers<void>();
     const lookup = slowLookups(() => answer.promise);
     const client = open(`localhost:${port}`);
     expect(await client.connect()).toEqual(silent("DNS lookup"));
@@ -131,7 +130,7 @@ describe.each(["builtin", "grpc-js"] as const)("a peer on %s (F8)", (implementat
 
   test("waits for one lookup, and names it", async () => {
     const peer = await dial(`localhost:${(await openNode(2)).port}`);
-    const answer = withResolvers<void>();
+    const answer = Promise.withResolvers<void>();
     const lookup = slowLookups(() => answer.promise);
     peer.start();
     expect(await peer.problem()).toContain("DNS lookup");
@@ -194,7 +193,7 @@ test("a slow address is not abandoned when the next one is tried", async () => {
     held.push(this);
     return this;
   });
-  const result = withResolvers<TcpResult>();
+  const result = Promise.withResolvers<TcpResult>();
   connectToAny(["127.0.0.1", "::1"], port, result.resolve);
   const second = await until("the next address is tried", () => held[1]);
   spy.mockRestore();

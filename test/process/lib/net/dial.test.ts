@@ -13,7 +13,6 @@ import {
 } from "node:net";
 import { createServer as createTlsServer, type TlsOptions } from "node:tls";
 import { afterEach, describe, expect, test } from "vitest";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import { type Dialled, type DialOptions, dial } from "../../../../src/lib/net/dial.ts";
 import type { HttpProxy } from "../../../../src/lib/net/proxy.ts";
 import { type ClientTls, clientSecurity } from "../../../../src/lib/net/tls.ts";
@@ -191,7 +190,7 @@ describe("cancelling", () => {
 
   test("does nothing to a connection that was made", async () => {
     const port = await tcp((socket) => socket.pipe(socket));
-    const { promise, resolve } = withResolvers<Dialled>();
+    const { promise, resolve } = Promise.withResolvers<Dialled>();
     const giveUp = dial({ host: "127.0.0.1", port, tls: undefined, proxy: undefined }, resolve);
     const result = await promise;
     giveUp();

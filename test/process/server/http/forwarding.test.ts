@@ -10,7 +10,6 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { startNode } from "../../../../src/app/node/node.ts";
 import { silentLogger } from "../../../../src/lib/base/logger.ts";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import { ACCESS, bearer } from "../../../support/access.ts";
 import {
   type ApiOptions,
@@ -76,7 +75,7 @@ test("a request waits for a new leader", async () => {
 test("the outcome is unknown if the leader is lost during the call", async () => {
   const { leader, follower } = await startPair();
   await follower.send(NEXT, claimed("a"));
-  const commit = withResolvers<"committed">();
+  const commit = Promise.withResolvers<"committed">();
   leader.driver.script(commit.promise);
   const answer = follower.send(NEXT, claimed("b"));
   await expect.poll(() => leader.server.serving.counters.requests).toBe(2);

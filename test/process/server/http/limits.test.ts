@@ -4,7 +4,6 @@ import { connect } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { expect, onTestFinished, test } from "vitest";
 import { type LogFields, silentLogger } from "../../../../src/lib/base/logger.ts";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import { HttpApiPort, type HttpPortOptions } from "../../../../src/server/http/port.ts";
 import { type Api, claimed, problem, startApi } from "../../../support/http-api.ts";
 import { issue, pair } from "../../../support/wire/certificates.ts";
@@ -52,7 +51,7 @@ async function openPort(options: Partial<HttpPortOptions>): Promise<string> {
 /** Delays the next commit until the returned function is called. */
 async function stall({ driver, send }: Api): Promise<() => void> {
   await send(NEXT, claimed("first"));
-  const commit = withResolvers<"committed">();
+  const commit = Promise.withResolvers<"committed">();
   driver.script(commit.promise);
   onTestFinished(() => commit.resolve("committed"));
   return () => commit.resolve("committed");
@@ -122,7 +121,7 @@ test.each(["TCP", "TLS"])("a client that half-closes %s gets its responses", asy
   const { server, driver, send } = await startApi({ tls: own && pair(own) });
   const secure = own && { tls: { ca: own.cert } };
   await send(NEXT, { ...claimed("first"), ...secure });
-  const commit = withResolvers<"committed">();
+  const commit = Promise.withResolvers<"committed">();
   driver.script(commit.promise);
   const { socket, closed, statuses } = await open(
     server.httpAddress,

@@ -3,7 +3,6 @@ import { Validator } from "@seriousme/openapi-schema-validator";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import formats from "ajv-formats";
 import { expect, onTestFinished, test } from "vitest";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import { memoryDriver } from "../../../../src/oracle/drivers/memory.ts";
 import { createToken } from "../../../../src/server/access/rules.ts";
 import { STATUSES } from "../../../../src/server/http/problem.ts";
@@ -108,7 +107,7 @@ test("every kind of error is a problem that the document describes", async () =>
 
   // These requests take as long as the server's deadline, so they run alongside the others.
   const hung = await start();
-  const end = withResolvers<"committed">();
+  const end = Promise.withResolvers<"committed">();
   onTestFinished(() => end.resolve("committed"));
   hung.driver.script(end.promise);
   hung.driver.confirms = () => end.promise.then(() => true);

@@ -4,7 +4,6 @@ import { Agent, get, type IncomingMessage, request } from "node:http";
 import { connect, type Socket } from "node:net";
 import { text } from "node:stream/consumers";
 import { afterAll, describe, expect, test } from "vitest";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import {
   BoundedHttpPort,
   type HttpAnswer,
@@ -120,7 +119,7 @@ describe.concurrent("requests", () => {
   });
 
   test("a failing handler returns status 500, and a client that leaves early does no harm", async () => {
-    const made = withResolvers<HttpAnswer>();
+    const made = Promise.withResolvers<HttpAnswer>();
     const port = await open({}, (path) => {
       if (path === "/late") return made.promise;
       throw new Error("nothing to tell");
@@ -169,7 +168,7 @@ describe.concurrent("bounds", () => {
   });
 
   test("a flood of requests on one connection ends it", async () => {
-    const never = withResolvers<HttpAnswer>();
+    const never = Promise.withResolvers<HttpAnswer>();
     const port = await open({}, () => never.promise);
     expect(await said(port, "GET /x HTTP/1.1\r\nhost: localhost\r\n\r\n".repeat(1_000))).toBe("");
   });
@@ -208,7 +207,7 @@ describe.concurrent("bounds", () => {
   });
 
   test("closing waits for no reader, and for no answer", async () => {
-    const never = withResolvers<HttpAnswer>();
+    const never = Promise.withResolvers<HttpAnswer>();
     const port = await open({}, (path) => (path === "/large" ? LARGE : never.promise));
     const slow = await rawConnection(port, "GET /large HTTP/1.1\r\nhost: localhost\r\n\r\n");
     const patient = await rawConnection(port, "GET /x HTTP/1.1\r\nhost: localhost\r\n\r\n");

@@ -16,7 +16,6 @@ import { frameCodec } from "../../../../src/envelope/frame.ts";
 import { takeBlocks } from "../../../../src/index.ts";
 import type { Epoch } from "../../../../src/lib/base/epoch.ts";
 import { OracleError } from "../../../../src/lib/base/errors.ts";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import type { StateMachine } from "../../../../src/log.ts";
 import { FaultyProcess, REQUEST_FAULTS } from "../../../support/host-log/faulty-process.ts";
 import { Hosts, Journal } from "../../../support/host-log/hosts.ts";
@@ -150,7 +149,7 @@ export async function checkAnswers(plan: Plan, reached: Set<string>): Promise<vo
 
 class Run {
   /** Rejects when a check in the background fails. */
-  readonly failure = withResolvers<never>();
+  readonly failure = Promise.withResolvers<never>();
   readonly #hosts: Hosts;
   readonly #plan: Plan;
   readonly #reached: Set<string>;

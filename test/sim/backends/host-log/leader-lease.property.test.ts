@@ -2,7 +2,6 @@
 import * as fc from "fast-check";
 import { expect } from "vitest";
 import type { Change } from "../../../../src/app/index.ts";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import { ledger } from "../../../support/host-log/defined-ledger.ts";
 import { FaultyProcess } from "../../../support/host-log/faulty-process.ts";
 import { Hosts } from "../../../support/host-log/hosts.ts";
@@ -200,7 +199,7 @@ async function startPod(hosts: Hosts, { electionTimeoutMs, deadlineMs }: Plan, i
   const options = { electionTimeoutMs, deadlineMs, init, backend: process };
   const { log, app } = await hosts.startEmbedded({ ledger }, options, process);
   // A call of `close()` from within a callback would not wait for that callback.
-  const closing = withResolvers<void>();
+  const closing = Promise.withResolvers<void>();
   void closing.promise.then(() => app.close());
   return { log, app, process, close: closing.resolve, graceEndsAt: 0 };
 }

@@ -7,12 +7,11 @@ import { channel } from "../../../../src/envelope/channel.ts";
 import { entryOutcomeCodec } from "../../../../src/envelope/frame.ts";
 import { epoch } from "../../../../src/lib/base/epoch.ts";
 import type { NodeId, Slot } from "../../../../src/lib/base/ids.ts";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import type { ReplicatedLog } from "../../../../src/log.ts";
 
 test("a member that begins to lack the channel never receives entries that waited", async () => {
-  const asked = withResolvers<void>();
-  const decided = withResolvers<void>();
+  const asked = Promise.withResolvers<void>();
+  const decided = Promise.withResolvers<void>();
   const lacking: NodeId[] = [];
   let appended = 0;
   /** A host's own log, which decides when the test says so. */

@@ -2,7 +2,6 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import type { Epoch } from "../../../../src/lib/base/epoch.ts";
 import { silentLogger } from "../../../../src/lib/base/logger.ts";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import { createJournal } from "../../../../src/lib/disk/journal.ts";
 import type { ConsensusDriver } from "../../../../src/oracle/driver.ts";
 import { fileDriver } from "../../../../src/oracle/drivers/file.ts";
@@ -63,8 +62,8 @@ const isBeside = ({ path }: Operation): boolean => path.endsWith("wal-001fffffff
 
 /** Commits until a base is begun, whose `nth` operation of this name then waits. */
 async function stalledBase(name: Operation["name"], nth: number): Promise<{ release(): void }> {
-  const reached = withResolvers<void>();
-  const released = withResolvers<void>();
+  const reached = Promise.withResolvers<void>();
+  const released = Promise.withResolvers<void>();
   let isBegun = false;
   let count = 0; // an earlier base may be at its end
   disk.before = async (operation) => {
@@ -316,8 +315,8 @@ test.each([
   await take();
   await driver.close();
   for (let restart = 0; restart < 5; restart++) await (await start(disk)).driver.close();
-  const reached = withResolvers<void>();
-  const released = withResolvers<void>();
+  const reached = Promise.withResolvers<void>();
+  const released = Promise.withResolvers<void>();
   disk.before = (operation) => {
     if (!isBeside(operation)) return;
     reached.resolve();

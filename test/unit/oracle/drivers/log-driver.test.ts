@@ -9,7 +9,6 @@ import { envelope } from "../../../../src/envelope/envelope.ts";
 import { entryOutcomeCodec } from "../../../../src/envelope/frame.ts";
 import { epoch } from "../../../../src/lib/base/epoch.ts";
 import { slot } from "../../../../src/lib/base/ids.ts";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import type { ConsensusDriver, ServedLeadership } from "../../../../src/oracle/driver.ts";
 import { logDriver } from "../../../../src/oracle/drivers/log.ts";
 import { commandCodec } from "../../../../src/oracle/rules/codec.ts";
@@ -335,7 +334,7 @@ test("a leader whose own disk is slow shows no state older than what other nodes
       limits: DEFAULT_LIMITS,
     });
 
-    const stuck = withResolvers<void>();
+    const stuck = Promise.withResolvers<void>();
     world.disk(FIRST).before = ({ name }) => (name === "write" ? stuck.promise : undefined);
     const submitted = driver.submit(ONE);
     await world.until(

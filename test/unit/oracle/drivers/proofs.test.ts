@@ -2,7 +2,6 @@
 import { expect, test } from "vitest";
 import type { Epoch } from "../../../../src/lib/base/epoch.ts";
 import { OracleError } from "../../../../src/lib/base/errors.ts";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import type { FencedStore } from "../../../../src/oracle/driver.ts";
 import { storeDriver } from "../../../../src/oracle/drivers/store.ts";
 import type { OracleCommand } from "../../../../src/oracle/rules/command.ts";
@@ -49,7 +48,7 @@ async function leading(store: AskedStore) {
 test("a commit does not prove leadership to callers that arrive after it has begun", async () => {
   const store = new AskedStore();
   const { driver } = await leading(store);
-  const held = withResolvers<void>();
+  const held = Promise.withResolvers<void>();
   store.hold = held.promise;
   const first = driver.confirm(OURS);
   await turns();

@@ -6,7 +6,6 @@ import { describe, expect, test } from "vitest";
 import { type Epoch, epoch } from "../../../../src/lib/base/epoch.ts";
 import { OracleError } from "../../../../src/lib/base/errors.ts";
 import { InvariantViolation } from "../../../../src/lib/base/invariant.ts";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import type {
   ConsensusDriver,
   FencedStore,
@@ -36,7 +35,7 @@ describe("group commit", () => {
     const driver = memoryDriver();
     await subscribed(driver);
     const { commits } = driver;
-    const gate = withResolvers<MemoryCommit>();
+    const gate = Promise.withResolvers<MemoryCommit>();
     driver.script(gate.promise as Promise<"committed">);
     const first = driver.submit(ONE);
     await turns();
@@ -101,7 +100,7 @@ describe("group commit", () => {
     const driver = memoryDriver();
     const { leaderEpoch } = await subscribed(driver);
     const before = { highWater: driver.view().highWater, leases: driver.view().leaseCount };
-    const gate = withResolvers<MemoryCommit>();
+    const gate = Promise.withResolvers<MemoryCommit>();
     driver.script(gate.promise as Promise<"committed">);
     let settled = false;
     const submitted = Promise.all([
@@ -146,7 +145,7 @@ describe("group commit", () => {
     const names = Array.from({ length: 5_000 }, (_, order) => `order ${order}`);
     const seen = () => [driver.view().claims?.count, driver.view().claims?.claim("key", "order 0")];
     for (const type of ["not-applied", "applied"]) {
-      const gate = withResolvers<void>();
+      const gate = Promise.withResolvers<void>();
       store.commit = async (...args) => {
         await gate.promise;
         return type === "applied" ? commit(...args) : { notApplied: "the disk is full" };
@@ -238,7 +237,7 @@ describe("a commit that rejects", () => {
   test("does not affect commands submitted concurrently", async () => {
     const driver = memoryDriver();
     await subscribed(driver);
-    const gate = withResolvers<MemoryCommit>();
+    const gate = Promise.withResolvers<MemoryCommit>();
     driver.script(gate.promise as Promise<"lost">);
     const first = driver.submit(ONE);
     await turns();
@@ -394,7 +393,7 @@ describe("a failure that is final", () => {
   test("commands that wait behind it are not applied", async () => {
     const driver = memoryDriver();
     await subscribed(driver);
-    const gate = withResolvers<MemoryCommit>();
+    const gate = Promise.withResolvers<MemoryCommit>();
     driver.script(gate.promise as Promise<Error>);
     const first = driver.submit(ONE);
     await turns();
@@ -414,7 +413,7 @@ describe("the queue", () => {
   test("is bounded, and reports when it is full", async () => {
     const driver = memoryDriver({ queueMax: 3 });
     await subscribed(driver);
-    const gate = withResolvers<MemoryCommit>();
+    const gate = Promise.withResolvers<MemoryCommit>();
     driver.script(gate.promise as Promise<"committed">);
     const first = driver.submit(ONE);
     await turns();
@@ -442,7 +441,7 @@ describe("the queue", () => {
     const store = row.process();
     const driver = storeDriver(store, { queueMax: 1 });
     const { leaderEpoch } = await subscribed(driver);
-    const gate = withResolvers<undefined>();
+    const gate = Promise.withResolvers<undefined>();
     store.faults.push(() => gate.promise);
     const inFlight = driver.submit(ONE);
     await turns();
@@ -459,7 +458,7 @@ describe("confirm", () => {
   test("proves leadership on a shared store with a commit that began after the call", async () => {
     const row = new SharedRow();
     const { driver, store, leaderEpoch } = await sharing(row);
-    const gate = withResolvers<undefined>();
+    const gate = Promise.withResolvers<undefined>();
     store.faults.push(() => gate.promise);
     const submitted = driver.submit(ONE);
     await turns();
@@ -512,7 +511,7 @@ describe("confirm", () => {
   test("of an earlier epoch is false, even if a later one of this process leads", async () => {
     const row = new SharedRow();
     const { driver, store, events, leaderEpoch } = await sharing(row);
-    const gate = withResolvers<undefined>();
+    const gate = Promise.withResolvers<undefined>();
     store.faults.push(() => gate.promise);
     const submitted = driver.submit(ONE);
     await turns();
@@ -528,7 +527,7 @@ describe("confirm", () => {
   test("is true immediately, without a commit, if the store is exclusive", async () => {
     const driver = memoryDriver();
     const { leaderEpoch } = await subscribed(driver);
-    const gate = withResolvers<MemoryCommit>();
+    const gate = Promise.withResolvers<MemoryCommit>();
     driver.script(gate.promise as Promise<"committed">);
     const submitted = driver.submit(ONE);
     await turns();
@@ -546,7 +545,7 @@ describe("a change of leadership", () => {
     ] as const) {
       const driver = memoryDriver();
       const { events } = await subscribed(driver);
-      const gate = withResolvers<"committed" | "fenced">();
+      const gate = Promise.withResolvers<"committed" | "fenced">();
       driver.script(gate.promise);
       const inFlight = driver.submit(ONE);
       await turns();
@@ -619,7 +618,7 @@ describe("close", () => {
   test("settles earlier commands, closes the store once, and accepts no later ones", async () => {
     const row = new SharedRow();
     const { driver, store } = await sharing(row);
-    const gate = withResolvers<undefined>();
+    const gate = Promise.withResolvers<undefined>();
     store.faults.push(() => gate.promise);
     const before = [driver.submit(ONE)];
     await turns();

@@ -5,7 +5,6 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { SnapshotMap } from "../../../../src/lib/base/collections/snapshot-map.ts";
 import { encodeUtf8 } from "../../../../src/lib/base/encoding/bytes.ts";
 import { OracleError } from "../../../../src/lib/base/errors.ts";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import type { RestoreSink, SnapshotView } from "../../../../src/log.ts";
 import type { PaxosNodeOptions } from "../../../../src/paxos/node/options.ts";
 import { ListMachine, NodeWorld, type RunningNode } from "../../../support/paxos/node-world.ts";
@@ -527,8 +526,8 @@ test("a state machine whose snapshot stalls delays neither its node nor `close()
 });
 
 test("a state machine that reads its frozen view after `close()` has released it fails nothing", async () => {
-  const resumed = withResolvers<void>();
-  const refused = withResolvers<unknown>();
+  const resumed = Promise.withResolvers<void>();
+  const refused = Promise.withResolvers<unknown>();
   class Slow extends ListMachine {
     override capture(): SnapshotView {
       const frozen = new SnapshotMap<string, number>().set("a", 1).set("b", 2).freeze();

@@ -1,7 +1,6 @@
 /** The checks that depend on the state. `test/process/server/access` has the rule of each method. */
 import { expect, test } from "vitest";
 import { epoch } from "../../../../src/lib/base/epoch.ts";
-import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import {
   type ClaimedBlocks,
   NodeServiceDefinition,
@@ -113,7 +112,7 @@ test("another user can neither read a session's answers, nor plant one, nor clos
 test("a session cannot be taken over while it is being opened", async () => {
   const { call, claim, driver, commandsOf } = await start();
   await call("blog", node.openSession, {});
-  const commit = withResolvers<"committed">();
+  const commit = Promise.withResolvers<"committed">();
   driver.script(commit.promise);
   const opening = call("shop", node.openSession, {});
   await settle();
@@ -182,7 +181,7 @@ test("a refusal reveals neither a lease's holder nor whether a key exists", asyn
 test("a lease whose ID was guessed before it was granted is not released", async () => {
   const { call, acquire, driver, serving, commandsOf } = await start();
   const leaseId = (await acquire("shop/first")) + 1n;
-  const commit = withResolvers<"committed">();
+  const commit = Promise.withResolvers<"committed">();
   driver.script(commit.promise);
   const acquiring = acquire("shop/second");
   await settle();

@@ -2,7 +2,6 @@
 import { createHash } from "node:crypto";
 import { afterAll, beforeAll, describe, expect } from "vitest";
 import { postgresStore } from "../../../../../src/backends/stores/postgres/index.ts";
-import { withResolvers } from "../../../../../src/lib/base/resolvers.ts";
 import { storeDriver } from "../../../../../src/oracle/drivers/store.ts";
 import type { OracleCommand } from "../../../../../src/oracle/rules/command.ts";
 import { CLAIM_BYTES_MAX, LIMIT_RANGES } from "../../../../../src/oracle/rules/limits.ts";
@@ -194,7 +193,7 @@ describe.skipIf(isMissing("postgres"))("a store on PostgreSQL", () => {
     const relay = await scene.add(Relay.to(postgres));
     const first = await open(scene, relay.url, "late");
     await first.takeOver();
-    const delivery = withResolvers<void>();
+    const delivery = Promise.withResolvers<void>();
     disturbOnce(relay, "orders", { type: "delay", until: delivery.promise });
     expect([await first.grant("orders", 5), await first.grant("orders", 5)]).toEqual([[0n], [5n]]);
     delivery.resolve();

@@ -16,10 +16,14 @@ const workflow = readFile(".github/workflows/ci.yml");
 
 test("every property is defined with `property`, whose tag `npm run properties` selects", () => {
   const runners = sourceFiles(TESTS).filter((file) =>
-    /fc\.(assert|check)\(/.test(readSource(TESTS, file)),
+    /(fc\s*\.assert|checkWithin)\(/.test(readSource(TESTS, file)),
   );
-  // The second file tests the time limits of `property`, on properties that must fail.
-  expect(runners).toEqual(["support/property.ts", "unit/tools/property-limits.test.ts"]);
+  // The last file tests the time limits of `property`, on properties that must fail.
+  expect(runners).toEqual([
+    "support/property-limits.ts",
+    "support/property.ts",
+    "unit/tools/property-limits.test.ts",
+  ]);
 });
 
 test("only test files import `property`, because that import selects a file", () => {

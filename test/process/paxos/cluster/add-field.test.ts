@@ -19,7 +19,7 @@ const BATCH = 2_000;
 const IDS = [1, 2, 3];
 
 type Order = { id: string; cents: number; currency?: string };
-type Invoice = { number: bigint; issuedAt: Date; cents: number; currency?: string };
+type Invoice = Order & { issuedAt: Date };
 
 async function importSample(root: string, page: string, heading: string) {
   const [, section = ""] = readFile(`docs/guides/${page}.md`).split(`# ${heading}\n`);
@@ -35,18 +35,21 @@ test(`a field is added to ${ROWS} rows under load, and only calls that require i
   symlinkSync(join(ROOT, "node_modules"), join(root, "node_modules"));
   const before = await importSample(root, "commands", "Validate inputs");
   const after = await importSample(root, "application-upgrades", "Add a field");
-  const issue: (state: object, order: Order, tx: object) => Invoice = before.ledger.commands.issue;
+  const issue: (state: object, order: Order, tx: object) => bigint = before.ledger.commands.issue;
   const old = defineMachine({
-    state: { invoices: table<string, Invoice>() },
+    state: { invoices: table<bigint, Invoice>() },
     commands: {
       issue,
-      issueMany: (state, orders: Order[], tx) => orders.map((order) => issue(state, order, tx)),
+      issueMany: (state, orders: Order[], tx) => ({
+        numbers: orders.map((order) => issue(state, order, tx)),
+        issuedAt: tx.now,
+      }),
     },
   });
   type Node = AppNode<{ ledger: typeof old }>;
 
   const peers = (await reservePorts(3)).map((port, at) => `${at + 1}=127.0.0.1:${port}`).join();
-  const expected = new Map<string, Invoice>();
+  const expected = new Map<bigint, Invoice>();
   const refused: string[] = [];
   const failures: unknown[] = [];
   const members = new Map<number, { node: Node; served: number; drain(): Promise<unknown> }>();
@@ -57,25 +60,25 @@ test(`a field is added to ${ROWS} rows under load, and only calls that require i
     await processes.end();
   });
 
-  function acknowledge({ id, cents, currency = "EUR" }: Order, { number, issuedAt }: Invoice) {
-    expected.set(id, { number, issuedAt, cents, currency });
+  function acknowledge(number: bigint, { id, cents, currency = "EUR" }: Order, issuedAt: Date) {
+    expect(expected.has(number), `number ${number} is repeated`).toBe(false);
+    expected.set(number, { id, issuedAt, cents, currency });
   }
 
   async function serve(node: Node, isNew: boolean, fields: Partial<Order>): Promise<void> {
-    // These keys are spread over the table, on both sides of the backfill's position.
-    const order = { id: `${(++orders * 7919) % ROWS}-${orders}`, cents: orders, ...fields };
+    const order = { id: `order-${++orders}`, cents: orders, ...fields };
     const mayBeRefused = order.currency !== undefined && upgraded < IDS.length;
+    let number: bigint;
     try {
-      acknowledge(
-        order,
-        await (isNew ? after.issue(node, order) : node.machines.ledger.issue(order)),
-      );
+      number = await (isNew ? after.issue(node, order) : node.machines.ledger.issue(order));
     } catch (error) {
       if (!mayBeRefused || Object(error).code !== "TSO_NOT_ACTIVE") throw error;
       refused.push(order.id);
+      return;
     }
-    const row = await node.read(({ ledger }) => ledger.invoices.get(order.id));
-    expect(row && { currency: "EUR", ...row }).toEqual(expected.get(order.id));
+    const row = await node.read(({ ledger }) => ledger.invoices.get(number));
+    acknowledge(number, order, row?.issuedAt ?? expect.fail(`invoice ${number} is missing`));
+    expect({ currency: "EUR", ...row }).toEqual(expected.get(number));
   }
 
   async function start(id: number, ledger: typeof old): Promise<Node> {
@@ -118,8 +121,9 @@ test(`a field is added to ${ROWS} rows under load, and only calls that require i
   let [node] = await Promise.all([start(1, old), start(2, old), start(3, old)]);
   for (let from = 0; from < ROWS; from += BATCH) {
     const batch = Array.from({ length: BATCH }, (_, n) => ({ id: `${from + n}`, cents: n + 1 }));
-    for (const [n, invoice] of (await node.machines.ledger.issueMany(batch)).entries()) {
-      acknowledge({ id: `${from + n}`, cents: n + 1 }, invoice);
+    const { numbers, issuedAt } = await node.machines.ledger.issueMany(batch);
+    for (const [n, number] of numbers.entries()) {
+      acknowledge(number, { id: `${from + n}`, cents: n + 1 }, issuedAt);
     }
   }
 
@@ -146,6 +150,6 @@ test(`a field is added to ${ROWS} rows under load, and only calls that require i
     expect(rows.length).toBe(expected.size);
     expect(rows.find(([id, row]) => !isDeepStrictEqual(row, expected.get(id)))).toBeUndefined();
   }
-  const numbers = [...expected.values()].map(({ number }) => Number(number)).sort((a, b) => a - b);
+  const numbers = [...expected.keys()].map(Number).sort((a, b) => a - b);
   expect(numbers.find((number, index) => number !== index + 1)).toBeUndefined();
 });

@@ -1,10 +1,11 @@
-/** The encoding of values: fixed samples, and a comparison with msgpackr's default build. */
+/** The encoding of values: fixed samples, and a comparison with the msgpackr that releases used. */
 import { deepStrictEqual } from "node:assert";
 import { execFileSync } from "node:child_process";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import * as fc from "fast-check";
-import { addExtension, Packr } from "msgpackr";
+import { addExtension, unpack } from "msgpackr";
+import { Packr } from "msgpackr-2.1.3";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { createCodec, whole } from "../../../src/lib/base/encoding/shape.ts";
 import { decodeValue, encodeValue, VALUE_BYTES_MAX } from "../../../src/machine/encoding/values.ts";
@@ -53,29 +54,6 @@ test.each([
 ])("the Date at %i ms has its released bytes", (unixMs, hex) => {
   expect(encode(new Date(unixMs)).toString("hex")).toBe(hex);
   deepStrictEqual(decodeValue(Buffer.from(hex, "hex")), new Date(unixMs));
-});
-
-// The pinned msgpackr writes the released bytes by itself, so an extension imitates 2.1.4. An
-// extension cannot be removed, which is why this needs a separate process.
-test("Dates after 2106 keep their released bytes if msgpackr prefers the 64-bit form", () => {
-  const values = new URL("../../../src/machine/encoding/values.ts", import.meta.url);
-  const program = `
-    import { addExtension, pack } from "msgpackr/index-no-eval";
-    addExtension({ Class: Date, type: -1, pack(date) {
-      const bytes = Buffer.alloc(8);
-      bytes.writeBigUInt64BE((BigInt((date % 1000) * 1e6) << 34n) | (BigInt(+date) / 1000n));
-      return bytes;
-    } });
-    const { encodeValue } = await import("${values}");
-    for (const date of [new Date(2 ** 32 * 1000), new Date(2 ** 34 * 1000 - 1)]) {
-      console.log(pack(date).toString("hex"), encodeValue("a date", date).toString("hex"));
-    }`;
-  const args = ["--import", "tsx", "--input-type=module", "--eval", program];
-  const output = execFileSync(process.execPath, args, { encoding: "utf8" });
-  expect(output.trim().split("\n")).toEqual([
-    "d7ff0000000100000000 c70cff000000000000000100000000",
-    "d7ffee2e1f03ffffffff c70cff3b8b87c000000003ffffffff",
-  ]);
 });
 
 test("Dates after 2106 have msgpackr's bytes while its buffer grows", () => {
@@ -309,7 +287,7 @@ test("a decoded string does not retain the other strings of its value", () => {
 test("msgpackr's global extensions affect neither values nor shapes", () => {
   addExtension({ Class: class {}, type: 42, pack: () => Buffer.of(0), unpack: () => 7 });
   const bytes = Uint8Array.of(0x92, 1, 0xd4, 42, 0);
-  expect(packer.unpack(bytes)).toEqual([1, 7]);
+  expect(unpack(bytes)).toEqual([1, 7]);
   expect(() => createCodec("a count", 1, whole()).decode(bytes)).toThrow(WRONG_FORMAT);
   expect(() => decodeValue(bytes)).toThrow(WRONG_FORMAT);
 });

@@ -33,14 +33,14 @@ export function killByTests(mutant: Mutant, files: readonly string[], copy: Copy
       const others = `^(?!${matchNames(ignored)})`;
       const results = copy.withMutant(mutant, () => runTests(file, others, copy));
       const failed = results.find(({ status }) => status === "failed");
-      if (failed === undefined || ignored.includes(failed.fullName)) break;
+      if (failed === undefined || ignored.includes(nameTest(failed))) break;
       const message = failed.failureMessages?.join("\n") ?? "";
       const [summary = ""] = message.split("\n");
       if (STALE_MUTANT.test(message)) throw new Error(`the mutant is out of date: ${message}`);
-      if (!REAL_TIMEOUT.test(message) && passesUnmutated(file, failed.fullName, copy)) {
+      if (!REAL_TIMEOUT.test(message) && passesUnmutated(file, nameTest(failed), copy)) {
         return { isKilled: true, detail: `killed by "${failed.title}": ${summary.slice(0, 100)}` };
       }
-      ignored.push(failed.fullName);
+      ignored.push(nameTest(failed));
     }
   }
   const notes = ignored.map((name) => `; "${name}" timed out or also fails without the mutant`);
@@ -58,7 +58,7 @@ export function killByScript(mutant: Mutant, script: string, copy: Copy): Verdic
   for (const { name, assertionResults } of files ?? []) {
     const failed = assertionResults.find(({ status }) => status === "failed");
     if (failed === undefined || REAL_TIMEOUT.test(failed.failureMessages?.join() ?? "")) continue;
-    if (passesUnmutated(relative(copy.folder, name), failed.fullName, copy)) {
+    if (passesUnmutated(relative(copy.folder, name), nameTest(failed), copy)) {
       return { isKilled: true, detail: `killed by "${failed.title}"` };
     }
   }
@@ -110,8 +110,7 @@ function runVitest(
       "--reporter=json",
       `--outputFile=${reportFile}`,
       // The cache is keyed by the content of each file.
-      "--experimental.fsModuleCache",
-      `--experimental.fsModuleCachePath=${join(copy.folder, "transformed")}`,
+      `--fsModuleCachePath=${join(copy.folder, "transformed")}`,
     ],
     timeoutMs,
   );
@@ -119,6 +118,11 @@ function runVitest(
   if (error !== undefined) throw error;
   if (!existsSync(reportFile)) throw new Error(`vitest ${args.join(" ")} did not run: ${stderr}`);
   return JSON.parse(readFileSync(reportFile, "utf8")).testResults;
+}
+
+/** Returns the name that a pattern must match. The report's `fullName` has other separators. */
+function nameTest({ ancestorTitles, title }: JsonAssertionResult): string {
+  return [...ancestorTitles, title].join(" > ");
 }
 
 /** Returns a regular expression that matches exactly these test names. */

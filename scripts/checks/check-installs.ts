@@ -176,7 +176,7 @@ function jest(tarball: string): readonly Way[] {
   presets: [["@babel/preset-env", { targets: { node: "current" } }]],
 };`,
         "jest.config.js": `module.exports = {
-  transformIgnorePatterns: ["/node_modules/(?!(\\\\.pnpm/)?tsoracle)"],
+  transformIgnorePatterns: ["/node_modules/(?!(\\\\.pnpm/)?(tsoracle|fast-check|pure-rand))"],
 };`,
         "application.test.js": application,
         "fake-timers.test.js": fakeTimers.replace("cases.mjs", "cases.cjs"),

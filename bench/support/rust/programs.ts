@@ -22,7 +22,7 @@ export const RUST_CLIENT = join(CACHE, `client-${hashSource()}`);
 const SOURCES = {
   h2load: "Debian's package nghttp2-client",
   protoc: "Debian's package protobuf-compiler",
-  cargo: "Rust 1.88 or later, from https://rustup.rs",
+  cargo: "Rust 1.100 or later, from https://rustup.rs",
 } as const;
 
 /** Builds missing programs. If a tool is missing, prints what to install and exits with 2. */

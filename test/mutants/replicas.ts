@@ -207,6 +207,23 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     tests: PROPERTY,
   },
   {
+    name: "replicas: an aborted proposal whose entry was removed is reported as not applied (D4)",
+    breaks: ["outcomes"],
+    edits: [
+      {
+        file: "src/paxos/turn/turn.ts",
+        find: 'this.#settled.push({ id, outcome: { type: "unknown", reason: "aborted" } });',
+        replace: `const { proposals, log } = this.replica.state;
+          const isRemoved = [...proposals].some(([at, waiting]) =>
+            waiting.some((each) => each.id === id && !log.agrees(at, each.origin)),
+          );
+          const type = isRemoved ? "not-applied" : "unknown";
+          this.#settled.push({ id, outcome: { type, reason: "aborted" } });`,
+      },
+    ],
+    tests: PROPERTY,
+  },
+  {
     name: "replicas: a candidate takes facts of a higher ballot (P7)",
     breaks: ["agreement"],
     edits: [

@@ -1,5 +1,5 @@
 /**
- * The property of Multi-Paxos.
+ * The properties of Multi-Paxos.
  *
  *     npm run properties -- replica-commands
  *     npm run mutants -- --only replicas:   # plant bugs that it must find
@@ -8,6 +8,9 @@
  * reads, restarts, wrong disks and old messages. After every turn, it compares what each node
  * believes with its evidence. The faults then end, and the cluster must converge and answer every
  * request. Set `TRACE_LINES=500` to see more events of a failure.
+ *
+ * The second property has the same steps and checks, but its cases consist mostly of leaders whose
+ * entries reach only a minority.
  *
  * A case is an array instead of `fc.commands`, because every step is valid in every state, and an
  * array replays from its path alone. When a bug survives, add the missing condition or rule to
@@ -19,8 +22,10 @@
  */
 import * as fc from "fast-check";
 import { property } from "../../support/property.ts";
-import { anyCase, runCase } from "./replica-commands/cases.ts";
+import { Reached } from "../../support/reached.ts";
+import { anyCase, anySuccessionCase, runCase } from "./replica-commands/cases.ts";
 import { Coverage } from "./replica-commands/coverage.ts";
+import { CLUSTER_MARKS } from "./replica-commands/rules/watched.ts";
 
 const coverage = new Coverage();
 
@@ -33,5 +38,22 @@ property(
     coreRuns: 25,
     timeoutMs: 900_000,
     afterRuns: (cases) => coverage.check(cases),
+  },
+);
+
+/** About one case in ten reaches each mark. */
+const SUCCESSION_RUNS = 100;
+const reached = new Reached();
+
+property(
+  "a proposal's outcome stays true while successive leaders remove and restore its entry",
+  fc.property(anySuccessionCase, (drawn) => {
+    for (const mark of runCase(drawn)) reached.note(mark);
+  }),
+  {
+    runs: 250,
+    quickRuns: SUCCESSION_RUNS,
+    coreRuns: 5,
+    afterRuns: reached.require(SUCCESSION_RUNS, CLUSTER_MARKS),
   },
 );

@@ -21,6 +21,7 @@ import {
 import { anyDownload } from "./download.ts";
 import { checkRecovery } from "./liveness.ts";
 import { anyOvertaking } from "./overtaking.ts";
+import type { ClusterMark } from "./rules/watched.ts";
 import { anyMembers, anySetupOf, anySubset, describeSetup, type Setup } from "./setup.ts";
 import {
   anyAct,
@@ -34,6 +35,7 @@ import {
   anyWait,
 } from "./simple-steps.ts";
 import { anyChange, anyChanges, type Step } from "./step.ts";
+import { anySuccession } from "./succession.ts";
 import { anyTwistOf } from "./twist.ts";
 import { elect } from "./work.ts";
 import { World } from "./world.ts";
@@ -46,7 +48,11 @@ interface Case {
 /** A kind of step, and how often it is drawn in comparison with the others. */
 type Weighted = readonly [weight: number, steps: fc.Arbitrary<Step>];
 
+type Members = Setup["members"];
+
 const STEPS_MAX = 24;
+const SUCCESSION_STEPS_MAX = 12;
+const FIVE_VOTERS: Members = { voters: 5, learners: 0, joiners: 0 };
 
 /** Each of these makes a node unable to lead. */
 const anyUnfitness = fc.constantFrom<Act[]>(
@@ -55,12 +61,13 @@ const anyUnfitness = fc.constantFrom<Act[]>(
   "can no longer send entries",
 );
 
-function anyStepsOf(
-  families: readonly Family[],
-  { voters }: Setup["members"],
-): fc.Arbitrary<Step[]> {
+function anyActOf(families: readonly Family[]): fc.Arbitrary<Act> {
   const acts = families.flatMap((family) => Object.keys(ACTS[family]) as Act[]);
-  const act = fc.constantFrom<Act[]>("gets a read", ...acts);
+  return fc.constantFrom<Act[]>("gets a read", ...acts);
+}
+
+function anyStepOf(families: readonly Family[], { voters }: Members): fc.Arbitrary<Step> {
+  const act = anyActOf(families);
   const twist = anyTwistOf(act);
   const noChange = fc.constant([]);
   const oneChange = fc.tuple(anyChange);
@@ -110,22 +117,44 @@ function anyStepsOf(
     ],
   };
   const kinds = [...inEveryCase, ...families.flatMap((family) => byFamily[family] ?? [])];
-  const step = fc.oneof(...kinds.map(([weight, arbitrary]) => ({ weight, arbitrary })));
-  return fc.array(step, { maxLength: STEPS_MAX, size: "max" });
+  return fc.oneof(...kinds.map(([weight, arbitrary]) => ({ weight, arbitrary })));
 }
 
 const anyFamilies = anySubset(Object.keys(ACTS) as Family[]);
 
-export const anyCase: fc.Arbitrary<Case> = fc.noBias(
-  fc
-    .noShrink(fc.tuple(anyFamilies, anyMembers))
-    .chain(([families, members]) =>
-      fc.record({ steps: anyStepsOf(families, members), setup: anySetupOf(members) }),
-    )
-    .map((drawn) => ({ ...drawn, [fc.toStringMethod]: () => describeCase(drawn) })),
+export const anyCase = anyCaseOf(anyMembers, (families, members) =>
+  fc.array(anyStepOf(families, members), { maxLength: STEPS_MAX, size: "max" }),
 );
 
-export function runCase({ steps, setup }: Case): void {
+/**
+ * Short cases that consist mostly of successions. They need several in a row, which `anyCase` could
+ * draw only at the expense of its other steps. With fewer than five voters, every quorum includes
+ * the leader or the follower that has its entry.
+ */
+export const anySuccessionCase = anyCaseOf(fc.constant(FIVE_VOTERS), (families, members) => {
+  const step = fc.oneof(
+    { weight: 9, arbitrary: anySuccession(anyTwistOf(anyActOf(families))) },
+    { weight: 1, arbitrary: anyStepOf(families, members) },
+  );
+  return fc.array(step, { maxLength: SUCCESSION_STEPS_MAX, size: "max" });
+});
+
+function anyCaseOf(
+  members: fc.Arbitrary<Members>,
+  anyStepsOf: (families: readonly Family[], members: Members) => fc.Arbitrary<Step[]>,
+): fc.Arbitrary<Case> {
+  return fc.noBias(
+    fc
+      .noShrink(fc.tuple(anyFamilies, members))
+      .chain(([families, members]) =>
+        fc.record({ steps: anyStepsOf(families, members), setup: anySetupOf(members) }),
+      )
+      .map((drawn) => ({ ...drawn, [fc.toStringMethod]: () => describeCase(drawn) })),
+  );
+}
+
+/** @returns the marks that the checker has noted */
+export function runCase({ steps, setup }: Case): ReadonlySet<ClusterMark> {
   const world = new World(setup);
   try {
     world.wait(1);
@@ -136,6 +165,7 @@ export function runCase({ steps, setup }: Case): void {
       step.run(world);
     }
     checkRecovery(world);
+    return world.checker.history.marks;
   } catch (error) {
     throw new Error(describeFailure(world, error), { cause: error });
   }

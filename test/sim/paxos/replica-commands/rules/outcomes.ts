@@ -2,8 +2,18 @@
 import type { Leadership } from "../../../../../src/log.ts";
 import { epochOf, sameBallot } from "../../../../../src/paxos/core/model/ballot.ts";
 import type { Settled } from "../../../../../src/paxos/turn/actions.ts";
-import { ancestorAt, type LogNode } from "../../../../../src/testing/cluster/safety/log.ts";
-import { must, type Rules, type TurnRecord, type Watched } from "./watched.ts";
+import {
+  ancestorAt,
+  hasEntry,
+  type LogNode,
+} from "../../../../../src/testing/cluster/safety/log.ts";
+import {
+  ABORTED_THEN_DECIDED,
+  must,
+  type Rules,
+  type TurnRecord,
+  type Watched,
+} from "./watched.ts";
 
 const DECODER = new TextDecoder();
 
@@ -27,6 +37,8 @@ export class OutcomeRules implements Rules {
     // A leader with slow links also transfers without a request (T4).
     for (const { id } of transfers) if (id !== 0) this.#end(id);
     this.#checkLeadership(leadership);
+    for (const each of settled) this.#noteAbort(each);
+    this.#markDecidedAborts();
   }
 
   /** Checks the outcomes with which a process that stops ends its open proposals. */
@@ -88,6 +100,27 @@ export class OutcomeRules implements Rules {
     const { history } = this.#watched;
     const through = Math.min(entry.slot, history.decidedThrough);
     return ancestorAt(entry, through) !== ancestorAt(history.log, through);
+  }
+
+  /** An abort takes effect between two turns, so the log before this turn is the one that counts. */
+  #noteAbort({ id, outcome }: Settled): void {
+    if (outcome.type === "applied" || outcome.reason !== "aborted") return;
+    const { before, cluster } = this.#watched;
+    const entry = this.#appended.get(id);
+    if (entry === undefined || hasEntry(before.log, entry)) return;
+    if (cluster.chosen.at(entry.slot) === undefined) cluster.abortedAfterRemoval.add(entry);
+  }
+
+  /** `SafetyChecker` fails if such a proposal was reported as not applied. */
+  #markDecidedAborts(): void {
+    const { node, history, cluster } = this.#watched;
+    for (const entry of cluster.abortedAfterRemoval) {
+      if (entry.slot > history.decidedThrough) continue;
+      cluster.abortedAfterRemoval.delete(entry);
+      if (cluster.chosen.at(entry.slot) === entry && entry.origin.node !== node.id) {
+        cluster.marks.add(ABORTED_THEN_DECIDED);
+      }
+    }
   }
 
   #checkLeadership(change: Leadership | undefined): void {

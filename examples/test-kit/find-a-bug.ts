@@ -26,6 +26,5 @@ await checkMachine(bank, {
     const total = balances.values().reduce((sum, each) => sum + each, 0);
     assert.ok(total === 0, `the total is ${total}`);
   },
-  strict: true,
   seed: 1,
 }).catch((error: Error) => console.log(error.message.split("\n")[0]));

@@ -24,5 +24,4 @@ await checkMachine(seats, {
     if (command !== "hold" || status !== "returned") return;
     assert.ok((before.expiries.get(input) ?? 0) <= now.getTime(), "a live hold was taken");
   },
-  strict: true,
 });

@@ -7,7 +7,7 @@ import { DefinedMachine } from "../../app/replica/defined-machine.ts";
 import { envelope } from "../../envelope/envelope.ts";
 import { isBytes } from "../../lib/base/encoding/bytes.ts";
 import { epoch } from "../../lib/base/epoch.ts";
-import { OracleError } from "../../lib/base/errors.ts";
+import { messageOf, OracleError } from "../../lib/base/errors.ts";
 import { slot } from "../../lib/base/ids.ts";
 import { invariant } from "../../lib/base/invariant.ts";
 import type { AppliedAt, StateMachine } from "../../log.ts";
@@ -19,42 +19,69 @@ import { Fork } from "../../machine/fork.ts";
 import { NewKeyError } from "../../machine/numbers.ts";
 import { type CallEffects, EMPTY_ROUND, type Round, roundCodec } from "../../machine/round.ts";
 import { decodeRow } from "../../machine/tables/indexes.ts";
+import type { Key } from "../../machine/tables/keys.ts";
 import { Scope } from "../../machine/tables/scope.ts";
 import { TableView } from "../../machine/tables/table.ts";
 import { decodeWrites } from "../../machine/tables/writes.ts";
-import { causes, type Thrown } from "../../machine/transaction.ts";
+import { causes } from "../../machine/transaction.ts";
 import { DEFAULT_LIMITS, LIMIT_RANGES } from "../../oracle/rules/limits.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
-import { packTimestamp, physicalMsOf } from "../../oracle/rules/timestamp.ts";
-import { START_MS, STEP_MS } from "../environment.ts";
+import { packTimestamp } from "../../oracle/rules/timestamp.ts";
+import { START_MS } from "../environment.ts";
 
 /** A call of a defined machine, or a command of a hand-written one under the name `apply`. */
 export interface Step {
   readonly command: string;
   readonly input: unknown;
-  readonly user?: string | undefined;
-  /** The value of `tx.now`. By default, the steps are `STEP_MS` apart. */
-  readonly nowMs?: number;
+  readonly user: string | undefined;
+  /** The value of `tx.now`, in ms since 1970. */
+  readonly nowMs: number;
 }
 
-/** What one step did. Two replicas must agree on `result` and `changes`. */
-export interface Effect {
+/** How a step ended. Only a step that has returned can have changed anything. */
+export type Outcome = { readonly hasStartedPromise?: boolean } & (
+  | {
+      readonly status: "returned";
+      readonly value: unknown;
+      /** The rows that it set or deleted. A hand-written machine has none. */
+      readonly rows: readonly RowWrite[];
+      /** The numbers and the writes, on which two replicas must agree. */
+      readonly changes: Pick<CallEffects, "numbers" | "writes"> | undefined;
+    }
+  /** The command refused, or its input was invalid. */
+  | { readonly status: "refused"; readonly code: string; readonly reason: string }
+  /** A node survives a command that has thrown, but not one that has crashed. */
+  | {
+      readonly status: "threw" | "crashed";
+      readonly code: string;
+      readonly reason: string;
+      readonly error: unknown;
+    }
+);
+
+/** The rows are encoded, and undefined if they do not exist. */
+export interface RowWrite {
+  readonly table: string;
+  readonly key: Key;
+  readonly before: string | undefined;
+  readonly after: string | undefined;
+}
+
+/** What one step did. */
+export type Effect = Outcome & {
+  /** The returned value as text, or the code of the failure. */
   readonly result: string;
-  /** The value that a command of a definition returned, which `result` shows. */
-  readonly value?: unknown;
-  readonly changes?: Pick<CallEffects, "numbers" | "writes">;
-  /** The message of a deliberate refusal. */
-  readonly refusal?: string;
-  /** Set if the step did not succeed. It is empty for a deliberate refusal. */
-  readonly failure?: string | undefined;
-  /** Set if the command ran, and threw anything but a refusal. */
-  readonly thrown?: Thrown;
-  readonly hasStartedPromise?: boolean;
+};
+
+/** A step that has run. A definition's state changes only with `commit`. */
+export interface Attempt {
+  readonly outcome: Outcome;
+  commit(): Effect;
 }
 
 export interface Replica {
   readonly machine: StateMachine;
-  apply(step: Step, index: number): Effect;
+  attempt(step: Step, index: number): Attempt;
   /** Returns read-only tables that later steps do not change. A hand-written machine has none. */
   readonly copyTables?: () => Tables;
 }
@@ -66,9 +93,14 @@ const SESSION = { disk: "test", boot: 1, nonce: 0 };
 
 const at = (index: number): AppliedAt => ({ slot: slot(index + 2), epoch: EPOCH, earlier: [] });
 
-/** Returns the value of `tx.now` for a step, in ms since 1970. */
-export function findTimeMs({ nowMs }: Step, index: number): number {
-  return nowMs ?? START_MS + STEP_MS * (index + 1);
+/** Whether a command of a definition has changed a row or taken a number. */
+export function hasChanged(outcome: Outcome): boolean {
+  if (outcome.status !== "returned") return false;
+  return outcome.rows.some(isChange) || Number(outcome.changes?.numbers.length) > 0;
+}
+
+export function isChange({ before, after }: RowWrite): boolean {
+  return before !== after;
 }
 
 export function show(value: unknown): string {
@@ -77,8 +109,9 @@ export function show(value: unknown): string {
 }
 
 /** Describes each block of numbers that a step took, and each row that it wrote. */
-export function listChanges({ changes }: Effect): string[] {
-  if (changes === undefined) return [];
+export function listChanges(outcome: Outcome): string[] {
+  if (outcome.status !== "returned" || outcome.changes === undefined) return [];
+  const { changes } = outcome;
   const numbers = changes.numbers.map(({ key, start, count }) => {
     const block = count === 1 ? start : `${start} to ${start + BigInt(count - 1)}`;
     return `took ${block} from ${show(key)}`;
@@ -101,11 +134,17 @@ function showBytes(bytes: Uint8Array): string {
 export function createHandWritten(machine: StateMachine): Replica {
   return {
     machine,
-    apply: ({ input }, index) => {
-      if (!isBytes(input)) throw new TypeError("a command must be a Uint8Array");
-      const failure = machine.refuses?.(input);
-      if (failure !== undefined) return { result: "refused", failure };
-      return { result: showBytes(machine.apply(input.slice(), at(index))) };
+    attempt: ({ input }, index) => {
+      try {
+        if (!isBytes(input)) throw new TypeError("a command must be a Uint8Array");
+        const reason = machine.refuses?.(input);
+        if (reason !== undefined) return reject({ status: "refused", code: "refused", reason });
+        const value = showBytes(machine.apply(input.slice(), at(index)));
+        const outcome = { status: "returned", value, rows: [], changes: undefined } as const;
+        return { outcome, commit: () => ({ ...outcome, result: value }) };
+      } catch (error) {
+        return crash(error);
+      }
     },
   };
 }
@@ -132,40 +171,68 @@ export function createDefined(definition: Definition): Replica {
     );
   };
   apply({ ...EMPTY_ROUND, catalog: { indexes: definition.indexes }, activation: { to } }, -1);
+  const attempt = ({ command, input, user, nowMs }: Step, index: number): Attempt => {
+    const serial = index + 1;
+    let encoded: Uint8Array;
+    try {
+      encoded = encodeInput(definition, command, input);
+    } catch (error) {
+      if (!(error instanceof OracleError)) return crash(error);
+      return reject({ status: "refused", code: error.code, reason: error.detail });
+    }
+    const calls = [{ serial, command: formatCalled(command, [], user), input: encoded }];
+    const batch = { session: SESSION, waitingFrom: serial, after: 0, calls };
+    const fork = new Fork({
+      name: machine.name,
+      definition,
+      state: machine.state,
+      oracle: oracle.state,
+      timestamp: packTimestamp({ physicalMs: nowMs, logical: 0 }),
+      enter: () => undefined,
+      isLate: () => false,
+      findWriteLimit,
+      quota: () => undefined,
+      nowMs,
+    });
+    const { promises } = runIgnoringPromises(() => fork.run(batch));
+    const round = fork.finish();
+    const outcome = { ...describeCall(round, machine), hasStartedPromise: promises > 0 };
+    const commit = (): Effect => {
+      apply(round, index);
+      const result = outcome.status === "returned" ? show(outcome.value) : outcome.code;
+      return { ...outcome, result };
+    };
+    return { outcome, commit };
+  };
   return {
     machine: envelope({ oracle, machine }),
     copyTables: () => copyTables(machine),
-    apply: (step, index) => {
-      const { command, input, user } = step;
-      const serial = index + 1;
-      let encoded: Uint8Array;
-      try {
-        encoded = encodeInput(definition, command, input);
-      } catch (error) {
-        if (!(error instanceof OracleError)) throw error;
-        return { result: error.code, failure: error.detail };
-      }
-      const calls = [{ serial, command: formatCalled(command, [], user), input: encoded }];
-      const batch = { session: SESSION, waitingFrom: serial, after: 0, calls };
-      const timestamp = packTimestamp({ physicalMs: findTimeMs(step, index), logical: 0 });
-      const fork = new Fork({
-        name: machine.name,
-        definition,
-        state: machine.state,
-        oracle: oracle.state,
-        timestamp,
-        enter: () => undefined,
-        isLate: () => false,
-        findWriteLimit,
-        quota: () => undefined,
-        nowMs: physicalMsOf(timestamp),
-      });
-      const { promises } = runIgnoringPromises(() => fork.run(batch));
-      const round = fork.finish();
-      apply(round, index);
-      return { ...describeCall(round), hasStartedPromise: promises > 0 };
+    attempt: (step, index) => {
+      // Most attempts are refused, and their stack traces would take much of the check's time.
+      const untraced = runWithoutStackTraces(() => attempt(step, index));
+      if (!("error" in untraced.outcome)) return untraced;
+      const traced = attempt(step, index);
+      return "error" in traced.outcome ? traced : untraced;
     },
   };
+}
+
+function runWithoutStackTraces<T>(run: () => T): T {
+  const { stackTraceLimit } = Error;
+  Error.stackTraceLimit = 0;
+  try {
+    return run();
+  } finally {
+    Error.stackTraceLimit = stackTraceLimit;
+  }
+}
+
+function reject(outcome: Exclude<Outcome, { status: "returned" }>): Attempt {
+  return { outcome, commit: () => ({ ...outcome, result: outcome.code }) };
+}
+
+function crash(error: unknown): Attempt {
+  return reject({ status: "crashed", code: "crashed", reason: messageOf(error), error });
 }
 
 /** A clone shares the nodes of its B-tree, so the cost does not depend on the number of rows. */
@@ -177,21 +244,21 @@ function copyTables({ state, definition }: DefinedMachine): Tables {
   return Object.fromEntries(Object.keys(definition.state).map((name) => [name, open(name)]));
 }
 
-function describeCall({ batches }: Round): Effect {
+function describeCall({ batches }: Round, { state }: DefinedMachine): Outcome {
   const call = batches[0]?.calls[0];
   invariant(call !== undefined, "a call with a new serial runs");
   const { result, numbers, writes } = call;
   if (result.type === "returned") {
+    const rows = Array.from(decodeWrites(writes), ({ table, key, row: after }) => {
+      return { table, key, before: state.tables.get(table)?.get(key), after };
+    });
     const value = decodeValue(result.value);
-    return { result: show(value), value, changes: { numbers, writes } };
+    return { status: "returned", value, rows, changes: { numbers, writes } };
   }
-  if (result.code === "TSO_COMMAND_REFUSED") {
-    return { result: result.code, failure: "", refusal: result.detail };
-  }
+  const { code, detail: reason } = result;
   const error = causes.get(result);
   // Generated strings have padding, as real input does. A placeholder is a bug of the command.
-  if (error instanceof NewKeyError && error.reason !== "placeholder") {
-    return { result: result.code, failure: result.detail };
-  }
-  return { result: result.code, failure: result.detail, thrown: { error } };
+  const isBadInput = error instanceof NewKeyError && error.reason !== "placeholder";
+  if (code === "TSO_COMMAND_REFUSED" || isBadInput) return { status: "refused", code, reason };
+  return { status: "threw", code, reason, error };
 }

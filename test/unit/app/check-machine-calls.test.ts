@@ -9,7 +9,7 @@ import { checkMachine } from "../../../src/testing/index.ts";
 type Bug = "confirms late" | "takes a live hold";
 
 /** Both commands overwrite the expiry, so the tables after a command show neither bug. */
-function checkSeats(ttlMs: number, bug?: Bug): Promise<void> {
+function checkSeats(ttlMs: number, bug?: Bug) {
   const machine = defineMachine({
     state: { holds: table<number, Date>() },
     commands: {
@@ -40,7 +40,6 @@ function checkSeats(ttlMs: number, bug?: Bug): Promise<void> {
         assert.ok(wasLive(input), "confirms late");
       }
     },
-    strict: true,
     seed: 1,
     runs: 10,
   });
@@ -77,7 +76,6 @@ test("every call has its own input, outcome, time and earlier tables", async () 
       expect(before.rows.size).toBe(rows.size - Number(isAdded));
       expect(before.rows.index("byDigit").keys()).toEqual(before.rows.keys());
     },
-    strict: true,
     seed: 1,
     runs: 5,
   });
@@ -90,6 +88,7 @@ test("a command that throws counts as rejected", async () => {
   const check = checkMachine(machine, {
     commands: { divide: fc.constant(0n) },
     invariant: (_, { status }) => assert.fail(status),
+    strict: false,
     seed: 1,
   });
   await expect(check).rejects.toThrow("after command 1: rejected");

@@ -112,7 +112,7 @@ test("a log of inputs that has created such keys is replayed", async () => {
 test("checkMachine accepts generated strings in keys, but finds a missing value", async () => {
   const check = (names: fc.Arbitrary<string | undefined>) => {
     const take = names.map((name) => `tickets/${name}`);
-    return checkMachine(box, { commands: { take }, strict: true, seed: 1, runs: 20 });
+    return checkMachine(box, { commands: { take }, seed: 1, runs: 20 });
   };
   await check(fc.oneof(fc.string(), fc.constantFrom(" ", "a\n")));
   await expect(check(fc.constantFrom("a", undefined))).rejects.toThrow("missing or unconverted");

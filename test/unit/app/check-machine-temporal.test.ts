@@ -9,7 +9,7 @@ afterEach(() => void vi.unstubAllGlobals());
 
 const temporal = Reflect.get(globalThis, "Temporal");
 
-function check(run: () => string): Promise<void> {
+function check(run: () => string) {
   const machine = defineMachine({ state: {}, commands: { run } });
   return checkMachine(machine, { commands: { run: fc.constant(undefined) }, seed: 1, runs: 2 });
 }

@@ -25,8 +25,10 @@ export interface Search {
 /** The share of sequences that continue an earlier one. */
 const CONTINUED_SHARE = 1 / 2;
 const PREFIX_MAX = 80;
-/** The number of commands that a sequence adds to its prefix. */
+/** The most commands that a sequence adds to its prefix. */
 const ADDED = { toNothing: 40, toPrefix: 20 };
+/** A command that changes nothing counts as this many, so that a sequence at a dead end stops. */
+const IDLE_LENGTH = 2;
 /** How many commands a sequence tries for each one that it keeps. With one, it is purely random. */
 const TRIALS = [1, 4, 8, 12] as const;
 /** The number of trials after a prefix or a new feature, where further new ones are likeliest. */
@@ -47,13 +49,14 @@ export class Explorer implements Script {
   readonly #search: Search;
   readonly #prng: Prng;
   readonly #prefix: readonly Choice[];
-  readonly #length: number;
   readonly #commands: readonly string[];
   readonly #theme: number;
   readonly #trials: number;
   readonly #jumpChance: number;
   readonly #observer = new Observer();
   readonly #chosen: Choice[] = [];
+  /** The number of commands that may still be added. */
+  #left: number;
   #jumps = 0;
   #isAtFrontier = false;
 
@@ -63,9 +66,9 @@ export class Explorer implements Script {
     const isContinued = prng.chance(CONTINUED_SHARE);
     this.#prefix = isContinued ? search.coverage.choosePrefix(prng, PREFIX_MAX) : [];
     const last = this.#prefix.at(-1);
-    this.#length = last === undefined ? ADDED.toNothing : this.#prefix.length + ADDED.toPrefix;
+    this.#left = last === undefined ? ADDED.toNothing : ADDED.toPrefix;
     this.#theme = last === undefined ? prng.below(THEMES) : themeOf(last.input.draw);
-    this.captureAt = prng.below(this.#length + 1);
+    this.captureAt = prng.below(this.#prefix.length + this.#left / 2);
     const omission = prng.pick(OMISSIONS);
     const some = search.inputs.commands.filter(() => !prng.chance(omission));
     this.#commands = some.length > 0 ? some : search.inputs.commands;
@@ -75,13 +78,15 @@ export class Explorer implements Script {
 
   next(tryChoice: TryChoice): Trial | undefined {
     const index = this.#chosen.length;
-    if (index === this.#length) return undefined;
+    if (this.#left <= 0) return undefined;
     const replayed = this.#prefix[index];
     const { trial, features } =
       replayed === undefined ? this.#findBest(tryChoice) : this.#rate(tryChoice(replayed));
     const { coverage } = this.#search;
     this.#isAtFrontier = index === this.#prefix.length - 1 || coverage.countRarest(features) === 0;
     this.#chosen.push(trial.choice);
+    const isIdle = this.#search.isDefined && !hasChanged(trial.outcome);
+    if (replayed === undefined) this.#left -= isIdle ? IDLE_LENGTH : 1;
     if (trial.choice.jump !== undefined) this.#jumps += 1;
     coverage.add(features, this.#chosen);
     this.#observer.onCommitted(trial.step.command, trial.outcome);

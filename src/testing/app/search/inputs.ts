@@ -98,6 +98,9 @@ interface Source {
   next(): number;
   /** The name of `next` before fast-check 5. */
   unsafeNext(): number;
+  /** The range of `next`, which early releases of fast-check 3 ask for. */
+  min(): number;
+  max(): number;
   clone(): Source;
   jump(): void;
   getState(): readonly number[];
@@ -117,6 +120,8 @@ function createSource(seed: number, repeated: readonly number[], repeats: number
   return {
     next,
     unsafeNext: next,
+    min: () => -(2 ** 31),
+    max: () => 2 ** 31 - 1,
     clone: () => createSource(state, repeated, left),
     jump: () => void next(),
     getState: () => [state, left],

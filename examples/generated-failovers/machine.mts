@@ -1,45 +1,34 @@
-/**
- * The machine under test, which grants locks with fencing tokens. Replace this file with a line
- * that exports your own machine under the same name:
- *
- *     export { ledger as machine } from "../src/ledger.ts";
- */
+/** The machine under test, which sells numbered orders and refunds them. */
 import { defineMachine, table } from "tsoracle/app";
 
-interface Request {
-  /** The idempotency key. */
-  readonly id: string;
-  readonly lock: string;
-}
-
-export const machine = defineMachine({
+export const shop = defineMachine({
   state: {
-    /** The token of each lock that is held. */
-    locks: table<string, bigint>(),
-    /** The result of each request, by its ID. */
-    results: table<string, bigint>(),
+    orders: table<bigint, { cents: number; isRefunded: boolean }>(),
+    /** The amount of each refund, by the ID of its request. */
+    refunds: table<string, number>(),
+    /** The number of each order, by the ID of its request. */
+    numbers: table<string, bigint>(),
   },
   commands: {
-    /** Takes a free lock, and returns a token that is above all earlier ones. */
-    acquire({ locks, results }, { id, lock }: Request, tx) {
-      const known = results.get(id);
+    buy({ orders, numbers }, { id, cents }: { id: string; cents: number }, tx) {
+      const known = numbers.get(id);
       if (known !== undefined) return known;
-      if (locks.has(lock)) throw tx.refuse("the lock is held");
-      const token = tx.nextNumber("tokens", { first: 1n });
-      locks.set(lock, token);
-      results.set(id, token);
-      return token;
+      if (cents <= 0) throw tx.refuse("the amount must be positive");
+      const number = tx.nextNumber("orders", { first: 1n });
+      orders.set(number, { cents, isRefunded: false });
+      numbers.set(id, number);
+      return number;
     },
 
-    /** Releases a lock regardless of its holder, and returns the revoked token. */
-    revoke({ locks, results }, { id, lock }: Request, tx) {
-      const known = results.get(id);
-      if (known !== undefined) return known;
-      const token = locks.get(lock);
-      if (token === undefined) throw tx.refuse("the lock is free");
-      locks.delete(lock);
-      results.set(id, token);
-      return token;
+    refund({ orders, refunds }, { id, number }: { id: string; number: bigint }, tx) {
+      const paid = refunds.get(id);
+      if (paid !== undefined) return paid;
+      const order = orders.get(number);
+      if (order === undefined) throw tx.refuse("the order does not exist");
+      if (order.isRefunded) throw tx.refuse("the order is already refunded");
+      orders.set(number, { cents: order.cents, isRefunded: true });
+      refunds.set(id, order.cents);
+      return order.cents;
     },
   },
 });

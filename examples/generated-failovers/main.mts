@@ -1,37 +1,45 @@
 /**
- * A fast-check property: a defined machine keeps its invariant while nodes fail and callers repeat
- * their calls. To test your own machine, replace `machine.mts` and `rules.mts`. See `README.md`.
+ * A shop keeps its rules while nodes fail and callers repeat their calls. See `README.md`.
  *
  *     npx tsx examples/generated-failovers/main.mts
  *     SEED=7 RUNS=200 npx tsx examples/generated-failovers/main.mts
  */
-import { createLoader } from "./property/loader.mts";
-import { formatFailure, formatSuccess } from "./property/report.mts";
-import { replay, search } from "./property/search.mts";
-import { inputs, invariant } from "./rules.mts";
+import assert from "node:assert/strict";
+import * as fc from "fast-check";
+import { checkFailovers, type FailoverCall } from "tsoracle/testing";
+import type { shop } from "./machine.mts";
 
-const loadMachine = createLoader(new URL("./machine.mts", import.meta.url));
-const subject = { loadMachine, inputs, invariant };
-const seed = readInteger("SEED", 1, 0);
-const runs = readInteger("RUNS", 20, 1);
-const shrinkSeconds = readInteger("SHRINK_SECONDS", 30, 0);
-const selection = process.env["REPLAY"];
+// Given a module, the check loads a copy of it for each start of a node.
+const report = await checkFailovers<typeof shop>(new URL("./machine.mts", import.meta.url), {
+  commands: {
+    buy: ({ id }) => fc.record({ id: fc.constant(id), cents: fc.integer({ min: 0, max: 9 }) }),
+    // While the list is empty, another command is drawn.
+    refund: ({ id, calls }) =>
+      fc.record({ id: fc.constant(id), number: fc.constantFrom(...listSold(calls)) }),
+  },
 
-const outcome = selection
-  ? await replay(subject, seed, selection)
-  : await search(subject, { seed, runs, shrinkSeconds });
+  invariant({ orders }, calls) {
+    const sold = listSold(calls);
+    assert.equal(new Set(sold).size, sold.length, `two buyers have the same number: ${sold}`);
+    assert.deepEqual(new Set(orders.keys()), new Set(sold), "the orders differ from those sold");
 
-if (outcome.status === "passed") {
-  // A replayed case need not contain every command.
-  const commands = selection ? [] : Object.keys(loadMachine().commands);
-  console.log(formatSuccess(outcome, commands));
-} else {
-  console.error(formatFailure(outcome, seed));
-  process.exitCode = 1;
-}
+    for (const [number, { isRefunded }] of orders.entries()) {
+      const { length } = calls.filter(
+        (call) =>
+          call.command === "refund" && call.status === "returned" && call.input.number === number,
+      );
+      assert.equal(length, isRefunded ? 1 : 0, `callers saw ${length} refunds of order ${number}`);
+    }
+  },
 
-function readInteger(name: string, byDefault: number, lowest: number): number {
-  const value = Number(process.env[name] || byDefault);
-  if (Number.isSafeInteger(value) && value >= lowest) return value;
-  throw new Error(`${name} is ${process.env[name]}, but must be an integer of at least ${lowest}`);
+  seed: Number(process.env["SEED"] || 1),
+  runs: Number(process.env["RUNS"] || 20),
+});
+console.log(report);
+
+/** Returns the order numbers that buyers have received. */
+function listSold(calls: readonly FailoverCall<typeof shop>[]): bigint[] {
+  return calls.flatMap((call) =>
+    call.command === "buy" && call.status === "returned" ? [call.result] : [],
+  );
 }

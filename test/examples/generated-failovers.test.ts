@@ -1,83 +1,133 @@
-/** The example passes its machine, and finds bugs that are written into a copy of it. */
+/** The example passes, and finds the bugs of its README. `checkFailovers` copies its modules. */
 import { execFile } from "node:child_process";
 import { cpSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { promisify } from "node:util";
-import { expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { ROOT, readFile } from "../support/manual.ts";
 import { isNightly, nightlyOnly } from "../support/seeds.ts";
 
 const EXAMPLE = "examples/generated-failovers";
-const SEEDS = [1, ...nightlyOnly(2, 3, 4, 5)];
-const KEY_CHECK = "if (known !== undefined) return known;";
-const NEXT_TOKEN = 'tx.nextNumber("tokens", { first: 1n })';
-const WRONG_TOKEN = /The invariant failed.*(granted twice|later token is lower)/;
-/** 200 cases take about a minute on an idle core. */
-const LONG_MS = 600_000;
+const SEEDS = [1, ...nightlyOnly(2, 3)];
+/** 200 cases take about two minutes on an idle core. */
+const LONG_MS = 900_000;
 
 type Files = Readonly<Record<string, string>>;
 
-/** The variable is in a module that `machine.mts` only imports, as in a user's project. */
-const withFence: Files = {
-  "machine.mts": 'export { machine } from "./locks.ts";',
-  "locks.ts": `let fence = 0n;\n${editMachine(NEXT_TOKEN, "++fence")}`,
-};
-
-test("a correct machine passes, with repeated calls and failovers", {
+test("the correct machine passes, with repeated calls and failovers", {
   timeout: LONG_MS,
 }, async () => {
   const runs = isNightly ? 200 : 2;
-  const { code, output } = await run(copyExample({}), { RUNS: `${runs}` });
+  const output = await run(createProject({}), ["main.mts"], { RUNS: `${runs}` });
   expect(output).toMatch(
-    new RegExp(`^${runs} cases passed, .* [1-9]\\d* repeated calls and [1-9]\\d* failovers\n$`),
+    new RegExp(`^\\{\\s+cases: ${runs},.*repeatedCalls: [1-9].*failovers: [1-9]`, "s"),
   );
-  expect(code).toBe(0);
 });
 
-test.each(SEEDS)("a missing idempotency check is found with seed %i", async (seed) => {
-  const folder = copyExample({ "machine.mts": editMachine(KEY_CHECK, "") });
-  const { code, output } = await run(folder, { SEED: `${seed}` });
-  expect(output).toMatch(/The invariant failed.*callers were granted/);
-  expect(code).toBe(1);
+describe.each(SEEDS)("with seed %i, the example finds", (seed) => {
+  const check = (machine: string) =>
+    run(createProject({ "machine.mts": machine }), ["main.mts"], { SEED: `${seed}` });
+
+  test("a missing idempotency check", async () => {
+    const output = await check(editMachine("if (known !== undefined) return known;", ""));
+    expect(output).toMatch(/The invariant failed.*the orders differ/);
+  });
+
+  test("a number from a variable of the process", async () => {
+    const edited = editMachine('tx.nextNumber("orders", { first: 1n })', "++last");
+    const output = await check(`let last = 0n;\n${edited}`);
+    expect(output).toMatch(/The invariant failed.*two buyers have the same number/);
+  });
+
+  test("a refund that can run twice", async () => {
+    const output = await check(editMachine("if (order.isRefunded)", "if (false)"));
+    expect(output).toMatch(/The invariant failed.*callers saw [2-9] refunds/);
+  });
 });
 
-test.each(SEEDS)("a token from a module's variable is found with seed %i", async (seed) => {
-  const { code, output } = await run(copyExample(withFence), { SEED: `${seed}` });
-  expect(output).toMatch(WRONG_TOKEN);
-  expect(code).toBe(1);
+describe("a module", () => {
+  const MACHINE = "defineMachine({ state: {}, commands: { take: () => count() } })";
+  /** Each copy of the counter records itself, and each copy of the machine the counter it got. */
+  const COUNTER = "const count = () => 1; globalThis.counters.add(count);";
+  const SEE = "globalThis.seen.push(count);";
+  const ESM = {
+    "index.mjs": 'export { tokens } from "./tokens.mjs";',
+    "tokens.mjs": `import { defineMachine } from "tsoracle/app";
+      import { count } from "./counter.mjs";
+      ${SEE} export const tokens = ${MACHINE};`,
+    "counter.mjs": `${COUNTER} export { count };`,
+  };
+  const CJS = {
+    "index.cjs": 'module.exports = require("./tokens.cjs");',
+    "tokens.cjs": `const { defineMachine } = require("tsoracle/app");
+      const { count } = require("./counter.cjs");
+      ${SEE} exports.tokens = ${MACHINE};`,
+    "counter.cjs": `${COUNTER} exports.count = count;`,
+  };
+  const ESM_OF_CJS = { "tokens.mjs": ESM["tokens.mjs"].replace("counter.mjs", "counter.cjs") };
+  const CJS_OF_ESM = { "tokens.cjs": CJS["tokens.cjs"].replace("counter.cjs", "counter.mjs") };
+
+  function check(entry: string, files: Files, flags: readonly string[] = [], exportName?: string) {
+    const program = `
+      import * as fc from "fast-check";
+      import { checkFailovers } from "tsoracle/testing";
+      Object.assign(globalThis, { counters: new Set(), seen: [] });
+      // A test usually imports its machine too.
+      await import("./${entry}").catch(() => undefined);
+      const commands = { take: fc.constant(undefined) };
+      const exportName = ${JSON.stringify(exportName)};
+      const options = { commands, invariant: () => true, seed: 1, runs: 1, exportName };
+      await checkFailovers("${entry}", options).catch((error) => console.log(error.message));
+      console.log(seen.length > 3 && counters.size === seen.length ? "separate" : "shared");`;
+    const folder = createProject({ ...ESM, ...CJS, ...files, "check.mjs": program });
+    return run(folder, [...flags, "check.mjs"]);
+  }
+
+  describe.each([
+    ["Node", []],
+    ["tsx", ["--import", import.meta.resolve("tsx")]],
+  ])("under %s", (_loader, flags) => {
+    test.each<readonly [string, string, Files]>([
+      ["ES modules", "index.mjs", {}],
+      ["CommonJS", "index.cjs", {}],
+      ["an ES module that imports CommonJS", "index.mjs", ESM_OF_CJS],
+    ])("is copied with its imports: %s", async (_name, entry, files) => {
+      expect(await check(entry, files, flags)).toBe("separate\n");
+    });
+
+    test("is copied or refused if CommonJS requires an ES module", async () => {
+      const output = await check("index.cjs", CJS_OF_ESM, flags);
+      expect(output).toMatch(/^separate\n$|cannot load a copy.*counter.mjs only once/);
+    });
+  });
+
+  test("with several definitions needs the name of one", async () => {
+    const two = {
+      "index.mjs": `${ESM["tokens.mjs"]} export const other = defineMachine({ state: {}, commands: {} });`,
+    };
+    expect(await check("index.mjs", two)).toMatch(/exportName is undefined.*: other, tokens/);
+    expect(await check("index.mjs", two, [], "token")).toMatch(/exportName is 'token'/);
+    expect(await check("index.mjs", two, [], "tokens")).toBe("separate\n");
+  });
+
+  test.each<readonly [string, Files, RegExp]>([
+    ["has no definition", { "index.mjs": "export const a = 1;" }, /exports no definition/],
+    ["cannot be loaded", { "index.mjs": 'import "./counter";' }, /cannot load a copy.*tsx/s],
+    [
+      "re-exports a package's machine",
+      {
+        "index.mjs": 'export * from "shop/tokens.mjs";',
+        "node_modules/shop/tokens.mjs": ESM["tokens.mjs"],
+        "node_modules/shop/counter.mjs": ESM["counter.mjs"],
+      },
+      /exports the same definition each time/,
+    ],
+  ])("is refused if it %s", async (_name, files, expected) => {
+    expect(await check("index.mjs", files)).toMatch(expected);
+  });
 });
 
-test.runIf(isNightly)("a failure is shrunk, and replayed", { timeout: LONG_MS }, async () => {
-  const folder = copyExample(withFence);
-  const countCalls = (report: string) => new Set(report.match(/call-\d+/g)).size;
-  const whole = await run(folder, {});
-  const { output } = await run(folder, { SHRINK_SECONDS: "300" });
-  expect(countCalls(output)).toBeLessThan(countCalls(whole.output) / 2);
-
-  const [, SEED = "", REPLAY = ""] = /^SEED=(\d+) REPLAY=(\S+) npx tsx /m.exec(output) ?? [];
-  const replayed = await run(folder, { SEED, REPLAY });
-  expect(replayed.output).toMatch(WRONG_TOKEN);
-  expect(replayed.output).toBe(output.replace(/^Case \d+ failed.*\n/, ""));
-});
-
-test.runIf(isNightly)("a node that stops with an error fails the case", async () => {
-  // The example's own three loads and the first starts of the nodes come before this one.
-  const failOnce = `
-    globalThis.loads = (globalThis.loads ?? 0) + 1;
-    if (globalThis.loads === 7) throw new Error("cannot start");`;
-  const folder = copyExample({ "machine.mts": readFile(`${EXAMPLE}/machine.mts`) + failOnce });
-  expect((await run(folder, {})).output).toMatch(/A node stopped with an error:\n.*cannot start/);
-});
-
-test.runIf(isNightly)("a call that is never answered fails the case", async () => {
-  const unavailable = 'throw new OracleError("TSO_NOT_ACTIVE", "try again");';
-  const source = `import { OracleError } from "tsoracle/app";\n${editMachine(KEY_CHECK, unavailable)}`;
-  const { output } = await run(copyExample({ "machine.mts": source }), {});
-  expect(output).toMatch(/timed out .* call-\d+ is answered/);
-});
-
-/** Replaces the first occurrence, which is in the command `acquire`. */
 function editMachine(find: string, replace: string): string {
   const source = readFile(`${EXAMPLE}/machine.mts`);
   expect(source).toContain(find);
@@ -85,25 +135,28 @@ function editMachine(find: string, replace: string): string {
 }
 
 /** Copies the example into a project that has the packages, and adds or replaces `files`. */
-function copyExample(files: Files): string {
+function createProject(files: Files): string {
   const folder = mkdtempSync(join(tmpdir(), "tsoracle-failovers-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   cpSync(join(ROOT, EXAMPLE), folder, { recursive: true });
   mkdirSync(join(folder, "node_modules"));
   symlinkSync(ROOT, join(folder, "node_modules/tsoracle"));
   symlinkSync(join(ROOT, "node_modules/fast-check"), join(folder, "node_modules/fast-check"));
-  for (const [name, source] of Object.entries(files)) writeFileSync(join(folder, name), source);
+  for (const [name, source] of Object.entries(files)) {
+    mkdirSync(dirname(join(folder, name)), { recursive: true });
+    writeFileSync(join(folder, name), source);
+  }
   return folder;
 }
 
 /** The example's default cases apply, whatever `SEED` and `RUNS` this suite has. */
 async function run(
   folder: string,
-  variables: Readonly<Record<string, string>>,
-): Promise<{ code: number; output: string }> {
-  const env = { ...process.env, SEED: "", RUNS: "", SHRINK_SECONDS: "0", ...variables };
-  const args = ["--import", "tsx", join(folder, "main.mts")];
-  const finished = promisify(execFile)(process.execPath, args, { cwd: ROOT, env });
-  const { code = 0, stdout, stderr } = await finished.catch((error) => error);
-  return { code, output: stdout + stderr };
+  args: readonly string[],
+  variables: Readonly<Record<string, string>> = {},
+): Promise<string> {
+  const env = { ...process.env, SEED: "", RUNS: "", ...variables };
+  const finished = promisify(execFile)(process.execPath, args, { cwd: folder, env });
+  const { stdout, stderr } = await finished.catch((error) => error);
+  return stdout + stderr;
 }

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as fc from "fast-check";
 import { defineMachine, startNode, table } from "tsoracle/app";
-import { checkMachine, TestCluster } from "tsoracle/testing";
+import { checkFailovers, checkMachine, TestCluster } from "tsoracle/testing";
 
 const TIMEOUT_MS = 60_000;
 const billing = defineMachine({
@@ -67,6 +67,24 @@ test(
     await check((date) => date.getUTCFullYear());
     await expect(check((date) => date.getFullYear())).rejects.toThrow("depends on the time zone");
     expect(new Date(0).toString()).toBe(before);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "checkFailovers passes callers with claims, and finds those without",
+  async () => {
+    const options = {
+      commands: { issue: fc.record({ cents: fc.nat(9) }), find: fc.bigInt({ min: 0n, max: 3n }) },
+      invariant({ invoices }, calls) {
+        const issued = calls.filter((call) => call.command === "issue" && !call.error);
+        expect(invoices.size).toBe(issued.length);
+      },
+      seed: 1,
+      runs: 2,
+    };
+    await checkFailovers(billing, { ...options, claims: true });
+    await expect(checkFailovers(billing, options)).rejects.toThrow("The invariant failed");
   },
   TIMEOUT_MS,
 );

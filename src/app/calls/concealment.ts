@@ -57,6 +57,11 @@ export function markRaisedIn(name: string, error: OracleError): OracleError {
   return error;
 }
 
+/** Whether `error` arose while a command or a query was running. */
+export function isRaisedInCode(error: OracleError): boolean {
+  return origins.has(error);
+}
+
 /**
  * Returns the error that a remote caller receives. It has the same code. It is `error` itself for
  * the application's own refusal, and for an error that arose outside of commands and queries.

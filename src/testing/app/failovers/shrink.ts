@@ -2,31 +2,34 @@
  * Shrinks a plan by dropping calls and faults. Each try runs a cluster, and fast-check would spend
  * most of its tries on the details of calls that the failure does not need.
  */
-import type { Plan } from "./plans.mts";
+import type { Plan } from "./plans.ts";
+
+/** A limit in real time would make the reported case depend on the speed of the machine. */
+const TRIES_MAX = 60;
 
 /**
  * Drops ever smaller groups of calls and faults, until the failure needs each remaining one.
  * @param fails runs a plan. The last one for which it returns true is the smallest.
- * @param seconds the real time after which no further plan is tried
  */
 export async function shrink(
   plan: Plan,
   fails: (smaller: Plan) => Promise<boolean>,
-  seconds: number,
 ): Promise<void> {
-  const endsAt = performance.now() + seconds * 1_000;
   let kept = listIds(plan);
   let size = Math.ceil(kept.length / 2);
+  let tries = 0;
   while (size > 0) {
     const lengthBefore = kept.length;
     // Dropping from the end leaves the timing of all earlier rounds as it was.
     for (let end = kept.length; end > 0; end -= size) {
-      if (performance.now() >= endsAt) return;
       const fewer = [...kept.slice(0, Math.max(end - size, 0)), ...kept.slice(end)];
+      if (fewer.length === 0) continue;
       if (await fails(keepOnly(plan, fewer))) kept = fewer;
+      tries += 1;
+      if (tries === TRIES_MAX) return;
     }
     if (size === 1 && kept.length === lengthBefore) break;
-    size = Math.ceil(size / 2);
+    size = Math.ceil(Math.min(size, kept.length) / 2);
   }
 }
 

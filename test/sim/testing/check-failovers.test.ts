@@ -138,18 +138,19 @@ describe("a command", () => {
 
 test("a node that stops fails the check", async () => {
   let copies = 0;
-  // Every restarted node has lost a table with rows, and has another one instead.
+  // A follower stops once the leader has written to a table that it has under another name.
   const create = () => {
     copies += 1;
-    const name = copies <= 3 ? "first" : "second";
     return defineMachine({
-      state: { rows: table<number, boolean>().storedAs(name) },
+      state: { rows: table<number, boolean>().storedAs(`rows${copies}`) },
       commands: { add: ({ rows }) => void rows.set(rows.size, true) },
     });
   };
   const commands = { add: fc.constant(undefined) };
   const check = checkFailovers(create, { commands, invariant: () => true, seed: 1, runs: 1 });
-  await expect(check).rejects.toThrow(/node \d ended at/);
+  await expect(check).rejects.toThrow(
+    /^A node stopped with an error: node \d ended at .*does not declare/,
+  );
 });
 
 test("the types follow from a definition, a function or a type argument", () => {

@@ -24,6 +24,8 @@ const NODES = 3;
 const OUTAGE_MS_MAX = 5_000;
 /** The time that a round allows for a leadership transfer. */
 const HAND_OVER_MS = 100;
+/** The time in which a failing node reports its error. */
+const STOP_MS = 100;
 /** The time that a healed node has to answer a read. */
 const READ_MS = 120_000;
 
@@ -54,10 +56,17 @@ export class Case {
       machines: () => ({ machine: subject.supply.take() }),
       core: { snapshotEntries: 10 },
     });
+    const running = new Case(subject, cluster, history);
     try {
-      const running = new Case(subject, cluster, history);
       for (const round of rounds) await running.#runRound(round);
+    } catch (error) {
+      // A node that is stopping explains more than the timeout or the failed read that it causes.
+      await cluster.pass(STOP_MS);
+      running.#checkFaults();
+      throw error;
     } finally {
+      // Any fault has been reported, and an error of `end` would replace that report.
+      cluster.faults.length = 0;
       await cluster.end();
     }
   }
@@ -157,10 +166,10 @@ export class Case {
     );
   }
 
-  /** An injected kill is not listed in `faults`. */
+  /** An injected kill is not listed in `faults`. Later entries usually follow from the first. */
   #checkFaults(): void {
-    const { faults } = this.#cluster;
-    if (faults.length > 0) throw new Error(`A node stopped with an error:\n${faults.join("\n")}`);
+    const [first] = this.#cluster.faults;
+    if (first !== undefined) throw new Error(`A node stopped with an error: ${first}`);
   }
 
   #note(event: string): void {

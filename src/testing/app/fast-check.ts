@@ -11,6 +11,11 @@ export interface Arbitrary<T> {
 /** @internal */
 export type FastCheck = typeof FastCheckModule;
 
+/** @internal */
+export function isGenerator<T>(value: unknown): value is FastCheckModule.Arbitrary<T> {
+  return typeof Object(value).generate === "function";
+}
+
 const INSTALL_FAST_CHECK = "npm install --save-dev fast-check@5";
 
 /**

@@ -215,6 +215,7 @@ test.each<readonly [Options, RegExp]>([
   [{ seed: 1, path: "0/release.1.0" }, /generator of release has changed/],
   [{ path: "0/open.1" }, /path needs the seed/],
   [{ seed: Number.NaN }, /seed is NaN/],
+  [Object({ strict: "false" }), /strict is .*but must be true or false/],
   [{ runs: 0 }, /runs is 0, but must be at least 1/],
 ])("the options %j are refused", async (options, message) => {
   await expect(checkSeats(false, options)).rejects.toMatchObject({

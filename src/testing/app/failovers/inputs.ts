@@ -3,8 +3,8 @@ import type { Arbitrary as Generator } from "fast-check";
 import { invalidOption, messageOf } from "../../../lib/base/errors.ts";
 import { createPrng } from "../../../lib/base/prng.ts";
 import { decodeValue, encodeValue } from "../../../machine/encoding/values.ts";
-import type { Arbitrary, FastCheck } from "../fast-check.ts";
-import { type Context, describe, isGenerator, type Options } from "./options.ts";
+import { type Arbitrary, type FastCheck, isGenerator } from "../fast-check.ts";
+import { type Context, describe, type Options } from "./options.ts";
 import { drawSeed } from "./plans.ts";
 
 /** What a caller sends in each attempt. */

@@ -9,7 +9,7 @@ import {
   type Machine,
   type ReadonlyState,
 } from "../../../machine/definition.ts";
-import type { Arbitrary } from "../fast-check.ts";
+import { type Arbitrary, isGenerator } from "../fast-check.ts";
 import type { AnsweredCall, FailoverCall } from "./calls.ts";
 
 /** What the input of a call of {@link checkFailovers} can depend on. */
@@ -154,10 +154,6 @@ export function checkCommands(
   throw invalidOption(
     `claims is ${describe(claims)}, but must be true, false or a list of commands: ${known}`,
   );
-}
-
-export function isGenerator(value: unknown): value is Arbitrary<unknown> {
-  return typeof Object(value).generate === "function";
 }
 
 /** Shows a wrong value on one line. */

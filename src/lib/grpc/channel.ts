@@ -10,7 +10,7 @@ import { failpoint, isDropped } from "../base/failpoints.ts";
 import { type DialOptions, dial } from "../net/dial.ts";
 import { type DialAttempt, type DialStep, OverdueAttempt, withStep } from "../net/overdue.ts";
 import { realTimers, soon } from "../platform/timers.ts";
-import { ClientSocket } from "./client-socket.ts";
+import { ClientSocket, type ClientSocketOptions } from "./client-socket.ts";
 import type { CallEnd } from "./core/client-call.ts";
 import type { ClientStreamEvents } from "./core/client-stream.ts";
 import type { OnAnswer } from "./core/client-unary.ts";
@@ -31,7 +31,7 @@ export interface Route extends DialOptions {
   readonly note: string;
 }
 
-export interface ChannelContext extends ChannelLimits {
+export interface ChannelContext extends ChannelLimits, Pick<ClientSocketOptions, "scheduleWrite"> {
   /** Returns the address and proxy to use. Called for each new connection. */
   readonly route: () => Route;
   readonly isSecure: boolean;
@@ -324,6 +324,7 @@ export class Channel {
         keepaliveTimeoutMs: KEEPALIVE_TIMEOUT_MS,
         idleMs: this.#context.idleMs,
         tls: route.tls,
+        scheduleWrite: this.#context.scheduleWrite,
         onReady: () => {
           this.#release(attempt);
           if (!isDropped("client/opened")) return this.#adopt(socket);

@@ -21,6 +21,8 @@ export interface ClientSocketOptions {
   readonly idleMs: number;
   /** The connection's TLS settings, to explain why a server refuses it. */
   readonly tls?: ClientSecurity | undefined;
+  /** Schedules a write. The calls that are made until then share it. @defaultValue `nextTick` */
+  readonly scheduleWrite?: ((write: () => void) => void) | undefined;
   /** Called when the connection is ready for calls. */
   readonly onReady: () => void;
   /**
@@ -173,11 +175,10 @@ export class ClientSocket {
     if (this.#connection.http.hasOutput || this.#isGone) this.#schedule();
   }
 
-  /** Schedules a flush, so that all calls of one event loop iteration are sent in one write. */
   #schedule(): void {
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
-    nextTick(this.#flush);
+    (this.#options.scheduleWrite ?? nextTick)(this.#flush);
   }
 
   readonly #flush = (): void => {

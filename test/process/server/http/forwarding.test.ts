@@ -4,7 +4,7 @@ import dns from "node:dns";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http2";
-import type { AddressInfo } from "node:net";
+import { type AddressInfo, connect, Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
@@ -41,6 +41,26 @@ test("a follower returns the leader's answers and refusals", async () => {
     problem(410, "TSO_LEASE_LOST"),
   );
   expect((await follower.send("GET /v1/sequences/none")).status).toBe(404);
+});
+
+test("requests that arrive together reach the leader in one write", async () => {
+  const { leader, follower } = await startPair();
+  const port = Number(follower.server.httpAddress?.split(":")[1]);
+  const sockets = Array.from({ length: 8 }, () => connect(port, "127.0.0.1"));
+  const sendAll = () =>
+    Promise.all(
+      sockets.map((socket) => {
+        socket.write("POST /v1/timestamps HTTP/1.1\r\nhost: localhost\r\n\r\n");
+        return once(socket, "data");
+      }),
+    );
+  await sendAll(); // opens the connections
+  const write = vi.spyOn(Socket.prototype, "write");
+  onTestFinished(() => write.mockRestore());
+  await sendAll();
+  const forwarded = write.mock.calls.filter(([bytes]) => Buffer.from(bytes).includes("GetTs"));
+  expect(forwarded.length).toBeLessThan(sockets.length / 2);
+  expect(leader.server.serving.counters.requests).toBe(2 * sockets.length);
 });
 
 test("without a leader the answer is 503, even if two followers name each other", async () => {

@@ -154,6 +154,7 @@ const REJECTING: Calls = {
   "TestCluster.join": (options) => cluster.join(machines, options),
   "FailoverCluster.start": (options) => testing.FailoverCluster.start(options),
   "FailoverCluster.start server": (server) => testing.FailoverCluster.start({ server }),
+  checkFailovers: (options) => testing.checkFailovers(shop, options),
   checkMachine: (options) => testing.checkMachine(shop, options),
   createJetStreamLog: (options) => jetstream.createJetStreamLog(options),
   createKafkaLog: (options) => kafka.createKafkaLog(options),

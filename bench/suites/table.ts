@@ -19,15 +19,17 @@ import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { describeMachine, ROUND_SECONDS, type Settings, select } from "../support/rounds.ts";
-import { buildRustPrograms, requireTools } from "../support/rust/programs.ts";
+import { requireTools } from "../support/rust/programs.ts";
 import { drawChart } from "../support/table/chart.ts";
 import { FAILOVER_ROWS, HANDOVER_ROW } from "../support/table/failover-rows.ts";
 import { writeHeadlines } from "../support/table/headlines.ts";
 import { drawLatencyChart } from "../support/table/latency-chart.ts";
 import { LATENCY_ROWS, SNAPSHOT_ROW } from "../support/table/latency-rows.ts";
 import type { Task } from "../support/table/measure.ts";
+import { preparePeers } from "../support/table/peers.ts";
 import { parseLines } from "../support/table/results.ts";
 import { ROWS } from "../support/table/rows.ts";
+import { SCALE_ROWS } from "../support/table/scale-rows.ts";
 import { findRun, isPublishable, SECTIONS, writeSections } from "../support/table/sections.ts";
 import { WARM_UP_CALLS } from "../support/warm-up.ts";
 
@@ -36,7 +38,7 @@ const PAGE = new URL("../../docs/reference/benchmarks.md", import.meta.url);
 const README = new URL("../../README.md", import.meta.url);
 const IMAGES = new URL("../../docs/images/", import.meta.url);
 /** In the order in which they are measured. */
-const ALL = [...ROWS, ...LATENCY_ROWS, SNAPSHOT_ROW, ...FAILOVER_ROWS, HANDOVER_ROW];
+const ALL = [...ROWS, ...LATENCY_ROWS, SNAPSHOT_ROW, ...FAILOVER_ROWS, HANDOVER_ROW, ...SCALE_ROWS];
 /** Bounds one round of all sides of a row, with their lead-ins, as a multiple of `--seconds`. */
 const ROUND_LENGTH_MAX =
   1.25 * Math.max(...LATENCY_ROWS.map((row) => row.sides.length * row.length));
@@ -114,13 +116,13 @@ if (missing.length > 0) {
 /** After a row has failed, a new process continues with the next one. */
 async function measureAll(): Promise<void> {
   if (throughputRows.some(({ other }) => other.includes("h2load"))) requireTools(["h2load"]);
-  if (throughputRows.some(({ other }) => other.startsWith("rust"))) buildRustPrograms();
+  const peers = preparePeers(rows.map(({ name }) => name));
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) {
     process.on(signal, () => interrupted.abort());
   }
   const directory = mkdtempSync(join(tmpdir(), "tsoracle-bench-"));
   try {
-    record(JSON.stringify(describeMachine(directory, settings)));
+    record(JSON.stringify({ ...describeMachine(directory, settings), peers }));
     let names = rows.map(({ name }) => name);
     while (names.length > 0 && !interrupted.signal.aborted) {
       const [failed, ...rest] = names.slice(await runTask({ names, settings, directory }));

@@ -1,9 +1,7 @@
 /** Clusters of processes on this machine, for benchmarks that compare replicated logs. */
 
-import { execFileSync } from "node:child_process";
 import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { ManagedNode } from "../../test/support/processes/node-group.ts";
 import { reservePorts } from "../../test/support/processes/ports.ts";
@@ -11,7 +9,7 @@ import { Running } from "../../test/support/processes/server-process.ts";
 import { until } from "../../test/support/until.ts";
 import type { AppOptions } from "./app-node.ts";
 import { startLinks } from "./arrivals/links.ts";
-import { programsOf } from "./installed.ts";
+import { ETCD_SERVER } from "./etcd/program.ts";
 
 export interface BenchCluster {
   readonly nodes: readonly ManagedNode[];
@@ -22,6 +20,7 @@ export interface BenchCluster {
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const NODES = [0, 1, 2];
+const ETCD_STATUS_MS = 1_000;
 
 /** Three processes of `app-node.ts` with archives, which keep their addresses when they restart. */
 export async function startApplication(
@@ -48,19 +47,15 @@ export async function startApplication(
 }
 
 /**
- * Starts three nodes of Debian's etcd, or of the binary in ETCD.
+ * Starts three members of etcd, which `buildEtcd` must have provided.
  * @param delayMs between the nodes, in each direction
  * @param flags replace default settings
- * @returns undefined, after printing the reason, if etcd cannot be installed.
  */
 export async function startEtcd(
   directory: string,
   delayMs = 0,
   flags: readonly string[] = [],
-): Promise<BenchCluster | undefined> {
-  if (programsOf("etcd", ["etcd", "etcdctl"], ["etcd-server", "etcd-client"]) === undefined) {
-    return undefined;
-  }
+): Promise<BenchCluster> {
   const ports = await reservePorts(6);
   const links = await startLinks(ports.slice(0, 3), delayMs);
   const advertised = links.ports.map((port) => `http://127.0.0.1:${port}`);
@@ -78,10 +73,10 @@ export async function startEtcd(
       ...["--initial-cluster-state", isNew.delete(index) ? "new" : "existing"],
       ...flags,
     ];
-    return new Running(args, { program: process.env["ETCD"] ?? "etcd" });
+    return new Running(args, { program: ETCD_SERVER });
   };
   const endpoints = ports.slice(3).map((port) => `127.0.0.1:${port}`);
-  const leader = () => etcdLeader(endpoints.join(","), ports);
+  const leader = () => until("etcd has a leader", () => findEtcdLeader(endpoints), 50);
   const members = await startCluster("etcd", { directory, endpoints, spawn, leader });
   return { ...members, close: () => members.close().then(() => links.close()) };
 }
@@ -129,31 +124,31 @@ export async function startCluster(
   return cluster;
 }
 
-async function etcdLeader(endpoints: string, ports: readonly number[]): Promise<number> {
-  for (;;) {
-    try {
-      const out = execFileSync(
-        "etcdctl",
-        ["--endpoints", endpoints, "endpoint", "status", "-w", "json"],
-        {
-          env: { ...process.env, ETCDCTL_API: "3" },
-          stdio: ["ignore", "pipe", "ignore"],
-        },
-      ).toString();
-      const found: {
-        Endpoint: string;
-        Status: { header: { member_id: number }; leader: number };
-      }[] = JSON.parse(out);
-      const leading = found.find(
-        ({ Status: { header, leader } }) => leader !== 0 && header.member_id === leader,
-      );
-      if (leading !== undefined) {
-        return NODES.findIndex((index) => leading.Endpoint.endsWith(`:${ports[index + 3]}`));
-      }
-    } catch {
-      // Some nodes are not responding yet.
-    }
-    await delay(50);
+/** Returns the index of the leader, if all members answer and agree on it. */
+async function findEtcdLeader(endpoints: readonly string[]): Promise<number | undefined> {
+  const statuses = await Promise.all(endpoints.map(readEtcdStatus));
+  const leader = statuses[0]?.leader;
+  if (leader === undefined || statuses.some((each) => each?.leader !== leader)) return undefined;
+  return statuses.findIndex((each) => each?.header.member_id === leader);
+}
+
+/** The JSON gateway has 64-bit IDs as strings, and omits `leader` if there is none. */
+interface EtcdStatus {
+  readonly header: { readonly member_id: string };
+  readonly leader?: string;
+}
+
+async function readEtcdStatus(endpoint: string): Promise<EtcdStatus | undefined> {
+  try {
+    const response = await fetch(`http://${endpoint}/v3/maintenance/status`, {
+      method: "POST",
+      body: "{}",
+      signal: AbortSignal.timeout(ETCD_STATUS_MS),
+    });
+    return JSON.parse(await response.text());
+  } catch {
+    // The member is not responding yet.
+    return undefined;
   }
 }
 

@@ -5,31 +5,46 @@
 import { connect, type Socket } from "node:net";
 import { AwaitingCaller } from "./awaiting-caller.ts";
 
+export interface Http1Poster {
+  /**
+   * Resolves with the body of the response, and rejects unless it has status 200.
+   * @param headers further lines of the request, each with its CRLF
+   */
+  post(path: string, body: string, headers?: string): Promise<string>;
+  close(): Promise<void>;
+}
+
 /** Each call posts `body`, and resolves with the number of calls completed so far. */
 export function http1Caller(address: string, path: string, body: string): AwaitingCaller {
-  const request = Buffer.from(
-    `POST ${path} HTTP/1.1\r\nhost: ${address}\r\ncontent-type: application/json\r\n` +
-      `content-length: ${Buffer.byteLength(body)}\r\n\r\n${body}`,
-  );
-  const idle: Connection[] = [];
+  const { post, close } = http1Poster(address);
   let calls = 0n;
-  const ask = async (): Promise<bigint> => {
-    let connection = idle.pop();
-    while (connection?.socket.destroyed) connection = idle.pop();
-    connection ??= new Connection(address);
-    await connection.send(request);
-    idle.push(connection);
-    return ++calls;
+  return new AwaitingCaller(() => post(path, body).then(() => ++calls), close);
+}
+
+export function http1Poster(address: string): Http1Poster {
+  const idle: Connection[] = [];
+  return {
+    post: async (path, body, headers = "") => {
+      let connection = idle.pop();
+      while (connection?.socket.destroyed) connection = idle.pop();
+      connection ??= new Connection(address);
+      const answer = await connection.send(
+        `POST ${path} HTTP/1.1\r\nhost: ${address}\r\ncontent-type: application/json\r\n` +
+          `${headers}content-length: ${Buffer.byteLength(body)}\r\n\r\n${body}`,
+      );
+      idle.push(connection);
+      return answer;
+    },
+    close: async () => {
+      for (const { socket } of idle) socket.destroy();
+    },
   };
-  return new AwaitingCaller(ask, async () => {
-    for (const { socket } of idle) socket.destroy();
-  });
 }
 
 class Connection {
   readonly socket: Socket;
   #received = "";
-  #call: { resolve(): void; reject(error: Error): void } | undefined;
+  #call: { resolve(body: string): void; reject(error: Error): void } | undefined;
 
   constructor(address: string) {
     const { hostname: host, port } = new URL(`http://${address}`);
@@ -39,8 +54,7 @@ class Connection {
     this.socket.on("close", () => this.#call?.reject(new Error(`${address} has disconnected`)));
   }
 
-  /** Rejects unless the response has status 200. */
-  send(request: Uint8Array): Promise<void> {
+  send(request: string): Promise<string> {
     return new Promise((resolve, reject) => {
       this.#call = { resolve, reject };
       this.socket.write(request);
@@ -55,7 +69,8 @@ class Connection {
     const length = Number(/^content-length: (\d+)/im.exec(response)?.[1]);
     if (response.length < headEnd + 4 + length) return;
     this.#received = "";
-    if (response.startsWith("HTTP/1.1 200 ") && length >= 0) this.#call?.resolve();
+    const isOk = response.startsWith("HTTP/1.1 200 ") && length >= 0;
+    if (isOk) this.#call?.resolve(response.slice(headEnd + 4));
     else this.#call?.reject(new Error(response));
   }
 }

@@ -3,21 +3,22 @@
  * cache directory.
  */
 import { execFileSync, spawnSync } from "node:child_process";
-import { createHash } from "node:crypto";
-import { copyFileSync, existsSync, readFileSync } from "node:fs";
-import { homedir } from "node:os";
+import { copyFileSync, existsSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { CACHE, fail, locateBuild } from "../cache.ts";
 
 export const RUST_VERSION = "2.3.3";
-const CACHE = join(process.env["XDG_CACHE_HOME"] || join(homedir(), ".cache"), "tsoracle-bench");
 const ROOT = join(CACHE, `${RUST_VERSION}-openraft`);
 const SOURCE = fileURLToPath(new URL("client/", import.meta.url));
 const GIVEN = process.env["RUST_TSORACLE"] || undefined;
 
 export const RUST_SERVER = GIVEN ?? join(ROOT, "bin", "tsoracle");
-/** Named after its source, so that checkouts can share it. */
-export const RUST_CLIENT = join(CACHE, `client-${hashSource()}`);
+export const RUST_CLIENT = locateBuild("client", SOURCE, [
+  "Cargo.toml",
+  "Cargo.lock",
+  "src/main.rs",
+]);
 
 const SOURCES = {
   h2load: "Debian's package nghttp2-client",
@@ -52,19 +53,6 @@ export function requireTools(tools: readonly (keyof typeof SOURCES)[]): void {
   if (missing.length > 0) {
     fail(missing.map((tool) => `${tool} is missing: install ${SOURCES[tool]}`));
   }
-}
-
-function hashSource(): string {
-  const hash = createHash("sha256");
-  for (const file of ["Cargo.toml", "Cargo.lock", "src/main.rs"]) {
-    hash.update(readFileSync(join(SOURCE, file)));
-  }
-  return hash.digest("hex").slice(0, 12);
-}
-
-function fail(lines: readonly string[]): never {
-  console.error(lines.join("\n"));
-  process.exit(2);
 }
 
 /** Sends cargo's output to stderr, because stdout is reserved for results. */

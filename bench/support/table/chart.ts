@@ -24,7 +24,7 @@ export function drawChart(page: string): string {
   const groups = COMPARISONS.map(({ name, title }) => ({
     title,
     body: readTable(page, name).body,
-  }));
+  })).filter(({ body }) => body.some((cells) => readRatios(cells).length > 0));
   const ends = groups.flatMap(({ body }) => body.flatMap(readRatios));
   const from = Math.log10(Math.min(0.1, ...ends));
   const to = Math.log10(Math.max(10, ...ends));

@@ -76,7 +76,6 @@ async function openSides(directory: string, electionTimeoutMs: number, { nodeFla
     ...["--election-timeout", String(electionTimeoutMs)],
     ...["--heartbeat-interval", String(electionTimeoutMs / 10)],
   ]);
-  if (etcd === undefined) throw new Error("etcd is not installed");
   const paxos = await startOracleCluster({
     directory: join(directory, "paxos"),
     flags: ["--election-timeout", `${electionTimeoutMs}ms`],

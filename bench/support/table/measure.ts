@@ -15,7 +15,9 @@ import { LATENCY_ROWS, SNAPSHOT_ROW } from "./latency-rows.ts";
 import { measureFailover } from "./measure-failover.ts";
 import { measureHandover } from "./measure-handover.ts";
 import { measureLatency, measureSnapshot } from "./measure-latency.ts";
+import { measureScale } from "./measure-scale.ts";
 import { ROWS, type SideName } from "./rows.ts";
+import { SCALE_ROWS } from "./scale-rows.ts";
 import { type System, type SystemName, startSystem } from "./systems.ts";
 
 export interface Task {
@@ -62,6 +64,9 @@ for (const row of FAILOVER_ROWS.filter(({ name }) => names.includes(name))) {
   await measureFailover(row, newDirectory(), settings);
 }
 if (names.includes(HANDOVER_ROW.name)) await measureHandover(newDirectory(), settings);
+for (const row of SCALE_ROWS.filter(({ name }) => names.includes(name))) {
+  await measureScale(row, newDirectory(), settings);
+}
 
 /** Idle servers still send heartbeats and compact their logs, so only those of one row run. */
 async function stopSystems(except: readonly SystemName[]): Promise<void> {

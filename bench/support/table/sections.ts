@@ -8,8 +8,10 @@ import { formatFailoverTable, formatHandoverTable } from "./failover-results.ts"
 import { FAILOVER_ROWS, HANDOVER_ROW } from "./failover-rows.ts";
 import { formatLatencyTable, formatSnapshotTable } from "./latency-results.ts";
 import { LATENCY_ROWS, SNAPSHOT_ROW } from "./latency-rows.ts";
+import { listPeers, type Versions } from "./peers.ts";
 import { formatComparison, formatRows, type Line } from "./results.ts";
 import { COMPARISONS } from "./rows.ts";
+import { formatScaleTable, SCALE_ROWS } from "./scale-rows.ts";
 
 export interface Section {
   readonly name: string;
@@ -29,6 +31,15 @@ interface Run {
   readonly seconds: number;
   readonly warmUp: number;
   readonly nodeFlags: readonly string[];
+  readonly peers?: Versions;
+}
+
+/** How a table was measured. */
+interface Conditions {
+  /** The date, build, machine and options, which tables can share. */
+  readonly run: string;
+  /** The other systems in the table with their versions, or an empty string if there are none. */
+  readonly peers: string;
 }
 
 export interface Table {
@@ -68,6 +79,11 @@ export const SECTIONS: readonly Section[] = [
     rows: [HANDOVER_ROW.name],
     format: formatHandoverTable,
   },
+  {
+    name: "scale",
+    rows: SCALE_ROWS.map(({ name }) => name),
+    format: formatScaleTable,
+  },
 ];
 
 /** Replaces each section whose rows were all measured under the same, publishable conditions. */
@@ -83,26 +99,31 @@ export function writeSections(
     const { name, rows } = section;
     const runs = rows.flatMap((row) => findRun(lines, row) ?? []);
     const [first, ...others] = new Set(runs.map(formatConditions));
+    const peers = formatPeers(rows, lines);
     if (first === undefined || runs.length < rows.length) {
       kept.push({ name, reason: "some of its rows were not measured" });
     } else if (!runs.every(isPublishable)) {
       kept.push({ name, reason: "its rounds or its warm-up were shorter than the defaults" });
     } else if (others.length > 0) {
       kept.push({ name, reason: "its rows were measured under different conditions" });
+    } else if (peers === undefined) {
+      kept.push({ name, reason: "its rows do not record one version of each other system" });
     } else {
       page = writeTable(page, name, section.format(lines));
-      conditions.set(name, first);
+      conditions.set(name, { run: first, peers });
     }
   }
   return { page: writeConditions(page, conditions), kept };
 }
 
 /** Returns the conditions that the page states, by the name of the section. */
-export function readConditions(page: string): Map<string, string> {
-  const conditions = new Map<string, string>();
-  for (const [text = "", links = ""] of readTable(page, CONDITIONS).body) {
+export function readConditions(page: string): Map<string, Conditions> {
+  const conditions = new Map<string, Conditions>();
+  for (const [run = "", links = ""] of readTable(page, CONDITIONS).body) {
     for (const { name } of SECTIONS) {
-      if (links.includes(formatLink(page, name))) conditions.set(name, text);
+      const [, after] = links.split(formatLink(page, name));
+      if (after === undefined) continue;
+      conditions.set(name, { run, peers: /^ \((.+?)\)/.exec(after)?.[1] ?? "" });
     }
   }
   return conditions;
@@ -138,14 +159,28 @@ function formatConditions(run: Run): string {
   return `${date}, ${build}, Node ${node}, ${cores} cores (${cpu}), \`${options}\``;
 }
 
+/** Returns undefined if a row's run lacks the version of a peer, or if two rows disagree on it. */
+function formatPeers(rows: readonly string[], lines: readonly Line[]): string | undefined {
+  const versions = new Map<string, string>();
+  for (const row of rows) {
+    for (const peer of listPeers(row)) {
+      const version = findRun(lines, row)?.peers?.[peer];
+      if (version === undefined || version !== (versions.get(peer) ?? version)) return undefined;
+      versions.set(peer, version);
+    }
+  }
+  return [...versions].map(([peer, version]) => `${peer} ${version}`).join(", ");
+}
+
 /** Sections with the same conditions share a row, in the order of the page. */
-function writeConditions(page: string, conditions: ReadonlyMap<string, string>): string {
+function writeConditions(page: string, conditions: ReadonlyMap<string, Conditions>): string {
   const sorted = [...conditions].sort(
     ([one], [other]) => locate(page, one).from - locate(page, other).from,
   );
   const groups = new Map<string, readonly string[]>();
-  for (const [name, text] of sorted) {
-    groups.set(text, [...(groups.get(text) ?? []), formatLink(page, name)]);
+  for (const [name, { run, peers }] of sorted) {
+    const link = formatLink(page, name);
+    groups.set(run, [...(groups.get(run) ?? []), peers === "" ? link : `${link} (${peers})`]);
   }
   const body = [...groups].map(([text, links]) => [text, links.join(", ")]);
   return writeTable(page, CONDITIONS, formatRows(["Conditions", "Tables"], body, 2));

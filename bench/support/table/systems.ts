@@ -1,5 +1,7 @@
 /** The systems that the table compares, and the clients that can call each. */
 import { join } from "node:path";
+import { OracleClient } from "tsoracle/client";
+import { until } from "../../../test/support/until.ts";
 import type { CallName } from "../app-node.ts";
 import {
   HEAP_FLAG,
@@ -30,12 +32,16 @@ import { h2loadSide } from "./h2load.ts";
 /** `sequences` calls `getSeq` on many keys, and `web` does so behind an HTTP server. */
 type OracleClientName = `${"" | "rust-" | "h2load-"}${"ts" | "seq"}` | "sequences" | "web";
 type AppClientName = `${"leader" | "follower"}-${CallName}` | "connect-invoice" | "http-put";
+/** `lease` gives each caller a separate name, and `contended` gives all of them the same one. */
+type ApiClientName = "lease" | "contended" | "claim" | `http-${"leader" | "follower"}`;
 
 export interface Clients {
   readonly file: OracleClientName;
   readonly paxos: OracleClientName;
   /** The same nodes with `--reuse-confirmation`. */
   readonly reusing: OracleClientName;
+  /** The same nodes with the HTTP API, and room for the claims of all rows. */
+  readonly api: ApiClientName;
   /** `serve postgres`, on the same database as the counter row. */
   readonly store: OracleClientName;
   readonly app: AppClientName;
@@ -47,7 +53,7 @@ export interface Clients {
   readonly memory: "listen" | "attach";
   readonly "rust-file": OracleClientName;
   readonly "rust-raft": OracleClientName;
-  readonly etcd: "put" | "get" | "counter";
+  readonly etcd: "put" | "get" | "counter" | "command" | ApiClientName;
   readonly postgres: "counter" | "counters" | "web";
   /** Tables in PostgreSQL, and three nodes that number their rows. */
   readonly numbering: NumberingWorkload;
@@ -68,6 +74,7 @@ export interface System {
 
 /** The heartbeats report how many timestamps a node has granted. */
 const FLAGS = ["--no-metrics", "--heartbeat-interval", "100ms"];
+const API_FLAGS = ["--no-metrics", "--http-listen", "127.0.0.1:0", "--claims-max", "10000000"];
 
 /** Runs until this process exits, and uses no processor time while it is idle. */
 let database: Promise<string> | undefined;
@@ -85,6 +92,8 @@ export async function startSystem(
       return startOracle(startOracleCluster, directory);
     case "reusing":
       return startOracle(startReusingCluster, directory);
+    case "api":
+      return startApi(directory);
     case "store": {
       const url = await openDatabase();
       return startOracle((options) => startOraclesOnPostgres(options, url), directory);
@@ -104,11 +113,14 @@ export async function startSystem(
         close: async () => undefined,
       };
     case "etcd": {
-      const members = required("etcd", await startEtcd(directory, delayMs));
+      const members = await startEtcd(directory, delayMs);
+      const endpoints = members.nodes.map(({ endpoint }) => endpoint);
       return {
         open: async (client) => {
-          const side = await remoteSide("rpc", await leaderOf(members), `etcd-${client}`);
-          return { ...side, kind: client === "counter" ? "contended" : undefined };
+          const member = await selectNode(members, endpoints, client);
+          const side = await remoteSide("rpc", member, `etcd-${client}`);
+          const isContended = client === "counter" || client === "contended";
+          return { ...side, kind: isContended ? "contended" : undefined };
         },
         close: () => members.close(),
       };
@@ -157,6 +169,32 @@ async function startApp(directory: string, options: NodesOptions): Promise<Syste
   };
 }
 
+async function startApi(directory: string): Promise<System> {
+  const httpAddresses: string[] = [];
+  const onLog = (line: string, index: number): void => {
+    if (line.includes('"event":"http"')) httpAddresses[index] = JSON.parse(line).address;
+  };
+  const nodes = await startOracleCluster({ directory, flags: API_FLAGS, onLog });
+  await until(
+    "all nodes serve HTTP",
+    () => nodes.nodes.every((_, at) => httpAddresses[at]) || undefined,
+  );
+  // The first claim waits until the leader has heard from every member, and HTTP callers do not retry.
+  const first = OracleClient.connect((await leaderOf(nodes)).address);
+  await first.getSeq("claimed", 1, { claim: "first" });
+  await first.close();
+  return {
+    open: async (client) => {
+      const node = client.startsWith("http")
+        ? await selectNode(nodes, httpAddresses, client)
+        : await leaderOf(nodes);
+      const side = await remoteSide("rpc", node, client);
+      return { ...side, kind: client === "contended" ? "contended" : undefined };
+    },
+    close: () => nodes.close(),
+  };
+}
+
 async function startNumbering(directory: string): Promise<System> {
   const url = await openDatabase();
   const nodes = await startOracleCluster({ directory, flags: FLAGS, onLog: () => undefined });
@@ -201,6 +239,17 @@ async function startOracle(
 
 async function leaderOf(cluster: BenchCluster): Promise<Served> {
   const { endpoint: address = "" } = cluster.nodes[await cluster.leader()] ?? {};
+  return { ...servedBy(cluster), address, close: async () => undefined };
+}
+
+/** Returns the leader at its entry in `addresses`, or a follower if the client is named after one. */
+async function selectNode(
+  cluster: BenchCluster,
+  addresses: readonly string[],
+  client: string,
+): Promise<Served> {
+  const index = (await cluster.leader()) + (client.endsWith("follower") ? 1 : 0);
+  const address = addresses[index % addresses.length] ?? "";
   return { ...servedBy(cluster), address, close: async () => undefined };
 }
 

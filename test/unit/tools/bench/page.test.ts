@@ -5,8 +5,10 @@ import { drawChart } from "../../../../bench/support/table/chart.ts";
 import { writeHeadlines } from "../../../../bench/support/table/headlines.ts";
 import { drawLatencyChart } from "../../../../bench/support/table/latency-chart.ts";
 import { LATENCY_ROWS } from "../../../../bench/support/table/latency-rows.ts";
+import { listPeers } from "../../../../bench/support/table/peers.ts";
 import { type Line, NOT_MEASURED } from "../../../../bench/support/table/results.ts";
 import { COMPARISONS } from "../../../../bench/support/table/rows.ts";
+import { SCALE_ROWS } from "../../../../bench/support/table/scale-rows.ts";
 import {
   readConditions,
   readTable,
@@ -19,9 +21,19 @@ const read = (path: string): string =>
 const PAGE = read("reference/benchmarks.md");
 const ROWS = COMPARISONS.find(({ name }) => name === "etcd")?.rows ?? [];
 
-function createRun(rows: typeof ROWS, { seconds = 2, warmUp = 20_000 } = {}): Line[] {
+const PEERS: object = {
+  etcd: "9.1.0",
+  PostgreSQL: "99.2",
+  "Rust tsoracle": "9.3.0",
+  "grpc-js": "9.4.0",
+};
+
+function createRun(
+  rows: typeof ROWS,
+  { seconds = 2, warmUp = 20_000, peers = PEERS } = {},
+): Line[] {
   return [
-    { line: "machine", date: "2030-01-02", rounds: 3, seconds, warmUp },
+    { line: "machine", date: "2030-01-02", rounds: 3, seconds, warmUp, peers },
     ...rows.flatMap(({ name: bench, other, ours }) => [
       { line: "median", bench, side: other, rpcPerSecond: 1_000 },
       { line: "median", bench, side: ours, numbersPerSecond: 2_000 },
@@ -98,10 +110,40 @@ test.each(COMPARISONS)(
     const { page } = writeSections(PAGE, SECTIONS, createRun(rows));
     expect(Object.fromEntries(readConditions(page))).toEqual({
       ...Object.fromEntries(readConditions(PAGE)),
-      [name]: expect.stringMatching(/2030-01-02.*--rounds 3 --seconds 2/),
+      [name]: expect.objectContaining({
+        run: expect.stringMatching(/2030-01-02.*--rounds 3 --seconds 2/),
+      }),
     });
   },
 );
+
+test("each table states the version of its own peer, and of no other", () => {
+  const rows = COMPARISONS.flatMap((comparison) => comparison.rows);
+  const conditions = readConditions(writeSections(PAGE, SECTIONS, createRun(rows)).page);
+  const names = ["api", "numbering", "rust-single", "grpc", "reuse"];
+  expect(names.map((name) => conditions.get(name)?.peers)).toEqual([
+    "etcd 9.1.0",
+    "PostgreSQL 99.2",
+    "Rust tsoracle 9.3.0",
+    "grpc-js 9.4.0",
+    "",
+  ]);
+});
+
+test("the page states a version for every peer of a measured table", () => {
+  for (const [name, { peers }] of readConditions(PAGE)) {
+    const rows = SECTIONS.find((section) => section.name === name)?.rows ?? [];
+    for (const peer of rows.flatMap(listPeers))
+      expect(peers, name).toMatch(new RegExp(`${peer} \\d`));
+  }
+});
+
+test("a catch-up or a restore has its size, and its median and range in seconds", () => {
+  const times = { commands: 50_000, medianMs: 1_540, lowestMs: 900, highestMs: 12_300 };
+  const lines = SCALE_ROWS.map(({ name: bench }) => ({ line: "ratio", bench, ...times }));
+  const { page } = writeSections(PAGE, SECTIONS, [...createRun([]), ...lines]);
+  expect(readTable(page, "scale").body.at(-1)).toEqual(["Restore", "50,000", "1.5 (0.9–12)"]);
+});
 
 test("conditions are stated once, until their last table is replaced", () => {
   const rows = COMPARISONS.flatMap((comparison) => comparison.rows);
@@ -114,6 +156,11 @@ test.each([
   ["a missing row", createRun(ROWS.slice(1))],
   ["short rounds", createRun(ROWS, { seconds: 1 })],
   ["a reduced warm-up", createRun(ROWS, { warmUp: 100 })],
+  ["no version of the peer", createRun(ROWS, { peers: {} })],
+  [
+    "two versions of the peer",
+    [...createRun(ROWS), ...createRun(ROWS.slice(1), { peers: { etcd: "9.0.0" } })],
+  ],
   ["mixed conditions", [...createRun(ROWS), ...createRun(ROWS.slice(1), { seconds: 3 })]],
 ])("results with %s are not published", (_, lines) => {
   expect(writeSections(PAGE, SECTIONS, lines).page).toBe(PAGE);

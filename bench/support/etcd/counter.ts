@@ -3,8 +3,8 @@
  * the key is unchanged since it was read, and otherwise retries with the new value.
  */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
-import { type Http2Method, http2Method } from "./http2-caller.ts";
-import type { Caller, CallFigures, Load } from "./sides.ts";
+import { type Http2Method, http2Method } from "../http2-caller.ts";
+import type { Caller, CallFigures, Load } from "../sides.ts";
 
 /** The key's value and the revision that wrote it; both 0 before the first write. */
 interface Seen {

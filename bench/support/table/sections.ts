@@ -2,6 +2,7 @@
  * The generated sections of the benchmark page. Each is one table, between `<!-- NAME:start -->`
  * and `<!-- NAME:end -->`. The table `conditions` states how all the others were measured.
  */
+import { slug } from "github-slugger";
 import { ROUND_SECONDS } from "../rounds.ts";
 import { WARM_UP_CALLS } from "../warm-up.ts";
 import { formatFailoverTable, formatHandoverTable } from "./failover-results.ts";
@@ -190,7 +191,7 @@ function writeConditions(page: string, conditions: ReadonlyMap<string, Condition
 function formatLink(page: string, name: string): string {
   const above = page.slice(0, locate(page, name).from);
   const heading = above.match(/(?<=^#+ ).+/gm)?.at(-1) ?? "";
-  return `[${heading}](#${heading.toLowerCase().replaceAll(" ", "-")})`;
+  return `[${heading}](#${slug(heading)})`;
 }
 
 export function writeTable(page: string, name: string, table: string): string {

@@ -130,11 +130,18 @@ test("each table states the version of its own peer, and of no other", () => {
   ]);
 });
 
+test("a link of the conditions omits the punctuation of its heading", () => {
+  const rows = COMPARISONS.find(({ name }) => name === "api")?.rows ?? [];
+  const { page } = writeSections(PAGE, SECTIONS, createRun(rows));
+  expect(page).toContain("[Leases, claims and HTTP](#leases-claims-and-http) (etcd 9.1.0)");
+});
+
 test("the page states a version for every peer of a measured table", () => {
   for (const [name, { peers }] of readConditions(PAGE)) {
     const rows = SECTIONS.find((section) => section.name === name)?.rows ?? [];
-    for (const peer of rows.flatMap(listPeers))
+    for (const peer of rows.flatMap(listPeers)) {
       expect(peers, name).toMatch(new RegExp(`${peer} \\d`));
+    }
   }
 });
 

@@ -1,7 +1,6 @@
 /**
  * Runs the cases of `package/windows-cases.ts` on Node for Windows, after `npm run build`. On Linux
- * it needs Wine, and micromamba, which installs that Node. On Windows it uses the current Node,
- * which must be 22.18 or later to run TypeScript.
+ * it needs Wine, and micromamba, which installs that Node. On Windows it uses the current Node.
  *
  *     npx tsx scripts/checks/check-windows.ts
  */
@@ -11,7 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { root, run } from "./package/user.ts";
 
-/** The manual names this version. */
+/** Node 26 aborts in V8's start-up under Debian 12's Wine 8.0. The manual names this version. */
 const NODE = "nodejs=22.22";
 const CASES = join(root, "scripts/checks/package/windows-cases.ts");
 const TIMEOUT_MS = 900_000;

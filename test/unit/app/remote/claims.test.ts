@@ -16,12 +16,11 @@ const till = defineMachine({
       receipts.set(receipts.size, true);
       return receipts.size;
     },
-    open: ({ receipts }) => void receipts.set(receipts.size, true),
   },
   queries: { count: ({ receipts }) => receipts.size },
 });
 const machines = { till };
-const expose = { till: ["pay", "open", "count"] };
+const expose = { till: ["pay", "count"] };
 
 type Cluster = TestCluster<typeof machines>;
 type Pay = (input: unknown, options: CommandOptions) => Promise<unknown>;
@@ -136,9 +135,8 @@ test("a claim in the wrong place is refused", async () => {
   const node = cluster.node(1);
   const claimed = { claim: "a" } as never;
   for (const { machines, queries } of [node, cluster.connect()]) {
-    const { pay, open } = machines.till;
+    const { pay } = machines.till;
     await expect(pay(1, { requires: "claim=a" })).rejects.toMatchObject(invalid("features"));
-    await expect(open(claimed)).rejects.toMatchObject(invalid("open(undefined, { claim })"));
     await expect(queries.till.count(1, claimed)).rejects.toMatchObject(invalid("Only a command"));
   }
   await expect(node.read(() => 1, claimed)).rejects.toMatchObject(invalid("Only a command"));
@@ -146,8 +144,47 @@ test("a claim in the wrong place is refused", async () => {
   await expect(query).rejects.toMatchObject(invalid("Only a command"));
   const twice = callWithJson(cluster, "pay", 1, ["claim=a", "claim=b"]);
   await expect(twice).rejects.toMatchObject(invalid("several claims"));
-  // A command that reads its input may have a field of that name.
-  expect(await node.machines.till.pay({ claim: "insured-17" })).toBe(1);
+});
+
+const desk = defineMachine({
+  state: { rows: table<number, unknown>() },
+  commands: {
+    open: ({ rows }) => void rows.set(rows.size, true),
+    ticket: (_state, _input: unknown, tx) => tx.nextNumber("tickets"),
+    store: ({ rows }, input: unknown) => void rows.set(rows.size, input),
+    file: ({ rows }, { claim } = { claim: "none" }) => void rows.set(rows.size, claim),
+    skip: (_state, _input: unknown) => "closed",
+  },
+});
+
+test("a claim in the place of an input that the command ignores changes nothing", async () => {
+  const exposed = { desk: ["open", "ticket"] };
+  await using cluster = await TestCluster.start({ machines: { desk }, expose: exposed });
+  const follower = cluster.node(cluster.leader === 1 ? 2 : 1);
+  for (const { machines } of [follower, cluster.connect()]) {
+    for (const name of ["open", "ticket"] as const) {
+      for (const options of [{ claim: "a" }, { claim: "a", deadlineMs: 5_000 }]) {
+        await expect(machines.desk[name](options as never)).rejects.toMatchObject({
+          code: "TSO_COMMAND_REFUSED",
+          detail: expect.stringContaining(`${name}(undefined, { claim })`),
+        });
+      }
+    }
+  }
+  expect(await follower.read(({ desk }) => desk.rows.size)).toBe(0);
+  expect(await follower.machines.desk.ticket(undefined, { claim: "a" })).toBe(0n);
+});
+
+test("an input may have a field that is named claim", async () => {
+  await using cluster = await TestCluster.start({ machines: { desk }, nodes: 1 });
+  const node = cluster.node(1);
+  const { store, file, skip, ticket } = node.machines.desk;
+  const input = { claim: "insured-17" };
+  await store(input);
+  await file(input);
+  expect(await node.read(({ desk }) => [...desk.rows.values()])).toEqual([input, "insured-17"]);
+  expect(await skip(input)).toBe("closed");
+  expect(await ticket({ claim: "insured-17", cents: 100 })).toBe(0n);
 });
 
 test.each(["a node", "connect"])(

@@ -9,6 +9,12 @@ export function isPlainKey(key: string): boolean {
   return key.search(INVISIBLE) < 0 && !PADDING.test(key);
 }
 
+/** Removes the padding and the invisible characters of a key. */
+export function toPlainKey(key: string): string {
+  const segments = key.replace(INVISIBLE, "").split("/");
+  return segments.map((segment) => segment.trim()).join("/");
+}
+
 /**
  * The stored keys that are not plain, by their plain form. Such keys are rare, so the index is
  * small. It is derived from the keys alone, and no sequence is ever removed.
@@ -18,9 +24,7 @@ export class LookAlikes {
 
   /** Call it once for each sequence. */
   add(key: string): void {
-    if (isPlainKey(key)) return;
-    const segments = key.replace(INVISIBLE, "").split("/");
-    this.#byPlainForm.set(segments.map((segment) => segment.trim()).join("/"), key);
+    if (!isPlainKey(key)) this.#byPlainForm.set(toPlainKey(key), key);
   }
 
   find(plainKey: string): string | undefined {

@@ -51,6 +51,20 @@ describe("keys and claims", () => {
     },
   );
 
+  test.each(["invoices\r", "invoices ", "\ufeffinvoices"])(
+    "seq init does not start a second series as %j",
+    async (key) => {
+      expectUsageError(await run(["seq", "init", "--first", "0", key]), ['"invoices"']);
+      expect((await run(["seq", "list"])).stdout).toBe("invoices\t0\t1\n");
+    },
+  );
+
+  test("a list creates two keys that look alike, and seq init then accepts both", async () => {
+    const list = fileOf("twins.tsv", "twin\t1\t1\ntwin\\r\t5\t5\n");
+    expect(await run(["seq", "init", "--from", list])).toMatchObject({ code: 0 });
+    expect(await run(["seq", "init", "--first", "5", "twin\r"])).toMatchObject({ stdout: "5\n" });
+  });
+
   test("a key that has always had a line break works, and does not start again without it", async () => {
     await run(["seq", "init", "--first", "1", "2028\r"]);
     expect(await run(["seq", "next", "2028\r"])).toMatchObject({ stdout: "1\n", stderr: "" });

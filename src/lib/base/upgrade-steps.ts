@@ -17,7 +17,9 @@ export const UPGRADE_STEPS = [
   "removed-names",
   "step-1-prepare",
   "step-2-change-with-the-upgrade",
+  "step-3-restart",
   "step-4-after-the-upgrade",
+  "from-earlier-releases",
   "logs-of-inputs",
 ] as const;
 

@@ -230,7 +230,9 @@ describe.concurrent("client commands", () => {
     };
     expect(await refusalOf(ask("lease", "acquire", "me"))).toEqual({
       code: 3,
-      reason: expect.stringContaining(`TSO_LEASE_HELD: the lease "me" is held with token ${id}`),
+      reason: expect.stringMatching(
+        `TSO_LEASE_HELD: the lease "me" is held with token ${id}.*--holder-epoch.*#leases`,
+      ),
     });
     expect(await jsonOf(ask("lease", "acquire", "you", "--json"))).toEqual({
       leaseId: expect.stringMatching(/^\d{13}$/),

@@ -140,6 +140,14 @@ describe("a second folder at the same address", () => {
     expect(await take(start(second))).toBe(0);
   });
 
+  test("is told to name the state that it already has, and then starts", async () => {
+    await serveIdly(start(second));
+    await take(start(first));
+    const own = join(second, DATA);
+    await expectRefusal(start(second), [`--state-dir ${own}`, "#first-starts"]);
+    expect(await take(start(second, ["--state-dir", own]))).toBe(0);
+  });
+
   test("is refused after a later folder without sequences, and after its own state was deleted", async () => {
     await take(start(first));
     await serveIdly(start(second, ["--init"]));

@@ -49,11 +49,10 @@ export class LeaderSearch {
    * will be. It is never reset, because the search must outlast an election.
    */
   #expectsLeader = false;
-  /**
-   * The latest failure that a node reported. `#loss` is the latest request without a usable reply.
-   */
+  /** The latest failure that a node reported. */
   #failure: string | undefined;
-  #loss: string | undefined;
+  /** The latest request without a usable reply, unless its node has answered since. */
+  #loss: { readonly endpoint: Endpoint; readonly detail: string } | undefined;
 
   constructor(context: SearchContext, now: number) {
     this.startedAt = now;
@@ -81,6 +80,7 @@ export class LeaderSearch {
       case "not-leader":
         this.#expectsLeader = true;
         leaders.forget(endpoint);
+        if (this.#loss?.endpoint === endpoint) this.#loss = undefined;
         leaders.recordStoreError(endpoint, verdict.storeError);
         this.#followHint(verdict.hint, now);
         metrics.add("tsoracle_client_not_leader_total", 1);
@@ -89,7 +89,10 @@ export class LeaderSearch {
       case "stale":
         this.#expectsLeader = true;
         leaders.forget(endpoint);
-        this.#loss = `${endpoint}: responded in epoch ${verdict.epoch}, but this client has already seen epoch ${leaders.epoch}`;
+        this.#loss = {
+          endpoint,
+          detail: `responded in epoch ${verdict.epoch}, but this client has already seen epoch ${leaders.epoch}`,
+        };
         metrics.add("tsoracle_client_stale_answers_total", 1);
         return undefined;
       case "lost":
@@ -98,7 +101,7 @@ export class LeaderSearch {
         leaders.forget(endpoint);
         // The leader may have been found while this attempt was waiting.
         if (verdict.reason === "deadline_exceeded") this.#preferLeader(now);
-        this.#loss = `${endpoint}: ${verdict.detail}`;
+        this.#loss = { endpoint, detail: verdict.detail };
         metrics.add("tsoracle_client_retries_total", 1, { reason: verdict.reason });
         return undefined;
       case "failed":
@@ -154,9 +157,12 @@ export class LeaderSearch {
     if (this.#failure !== undefined) {
       return new OracleError("TSO_SERVER_ERROR", `no answer ${within}; ${this.#failure}`);
     }
-    const reason = this.#loss === undefined ? "" : `; ${this.#loss}`;
+    const reason = this.#loss === undefined ? "" : `; ${this.#loss.endpoint}: ${this.#loss.detail}`;
     return this.#expectsLeader
-      ? new OracleError("TSO_NO_LEADER", `no leader ${within}${reason}`)
+      ? new OracleError(
+          "TSO_NO_LEADER",
+          `no leader ${within}${reason}. Run \`tsoracle status\` for the cause`,
+        )
       : new OracleError("TSO_DEADLINE", `no answer ${within}${reason}`);
   }
 

@@ -281,6 +281,16 @@ test("the error reports the most specific cause: a server error, then no leader,
   });
 });
 
+test("the error omits a failed connection to a node that has answered since", () => {
+  const searched = createSearches().search();
+  searched.learn(A, lost("connection refused"), 0);
+  searched.learn(A, notLeader(), 0);
+  const { code, message } = searched.timeoutError(100);
+  expect(code).toBe("TSO_NO_LEADER");
+  expect(message).not.toContain("connection refused");
+  expect(message).toContain("tsoracle status");
+});
+
 test("a search continues during an election even if a node fails: another one may lead soon", () => {
   const { search } = createSearches();
   const searched = search();

@@ -152,7 +152,8 @@ const desk = defineMachine({
     open: ({ rows }) => void rows.set(rows.size, true),
     ticket: (_state, _input: unknown, tx) => tx.nextNumber("tickets"),
     store: ({ rows }, input: unknown) => void rows.set(rows.size, input),
-    file: ({ rows }, { claim } = { claim: "none" }) => void rows.set(rows.size, claim),
+    file: ({ rows }, { claim }: { claim: string } = { claim: "none" }) =>
+      void rows.set(rows.size, claim),
     skip: (_state, _input: unknown) => "closed",
   },
 });

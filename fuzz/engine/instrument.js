@@ -4,8 +4,8 @@ import { parseSync, Visitor } from "oxc-parser";
 const SOURCES = new URL("../../src/", import.meta.url).href;
 const COUNTERS = new URL("counters.ts", import.meta.url).href;
 
-export async function load(url, context, nextLoad) {
-  const loaded = await nextLoad(url, context);
+export function load(url, context, nextLoad) {
+  const loaded = nextLoad(url, context);
   if (!url.startsWith(SOURCES) || !url.endsWith(".ts")) return loaded;
   let count = 0;
   const code = instrument(String(loaded.source), () => `$hits[${count++}]++`);

@@ -1,4 +1,5 @@
 /** Import this before tsx, so that the hook receives the original sources. */
-import { register } from "node:module";
+import { registerHooks } from "node:module";
+import { load } from "./instrument.js";
 
-register("./instrument.js", import.meta.url);
+registerHooks({ load });

@@ -153,7 +153,7 @@ async function checkFile(
     const name = option.attributeName();
     const was = before[name];
     const is = after[name];
-    const declared = option.isBoolean() ? "boolean" : "string";
+    const declared = option.isBoolean() || option.negate ? "boolean" : "string";
     const expected = was === undefined ? declared : typeof was;
     const isKnown = was !== undefined || option.parseArg === undefined;
     if (is !== undefined && isKnown && typeof is !== expected) {
@@ -162,7 +162,7 @@ async function checkFile(
     if (typeof is === "number" && !(Number.isFinite(is) && is >= 0)) {
       throw new Error(`${name} is ${is}`);
     }
-    if (option.argChoices !== undefined && !option.argChoices.includes(String(is))) {
+    if (is !== was && option.argChoices?.includes(String(is)) === false) {
       throw new Error(`${name} is ${String(is)}, which is not one of its choices`);
     }
   }

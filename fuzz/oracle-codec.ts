@@ -42,6 +42,8 @@ const changes = await fc.sample(
     .map((lists) => lists.flat()),
   sample,
 );
+/** A single server has no confirmations to reuse, so its journal has no format for that change. */
+const journalChanges = changes.map((list) => list.filter(({ type }) => type !== "reuse"));
 const leader = epoch(1n);
 const batches = [
   ["a"],
@@ -82,7 +84,7 @@ await main({
     ...outcomes.map((outcome) => outcomeCodec.encode(outcome)),
     ...changes.map((list) => changesCodec.encode(list)),
     ...changes.flatMap((list) => [...snapshotChunks(list)]),
-    ...changes.map((list, part) =>
+    ...journalChanges.map((list, part) =>
       opCodec.encode(
         part % 2 === 0
           ? { type: "changes", changes: list }

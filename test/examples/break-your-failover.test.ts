@@ -35,7 +35,8 @@ test.each([
   ["reads the clock", "cents <= 0", "process.hrtime.bigint() % 7n < 3n"],
   ["is reused", "() => new Ledger();", "((ledger) => () => ledger)(new Ledger());"],
 ])("a ledger that %s is blamed", async (_, find, replace) => {
+  // These bugs are not seeded, so chance decides whether a verdict or a number differs first.
   expect(await runEdited(find, replace)).toMatch(
-    /Property failed after.*a bug in your state machine.*machine (accepts|refuses) entry \d+/s,
+    /Property failed after.*a bug in your state machine.*machine (accepts|refuses|received other numbers for) entry \d+/s,
   );
 });

@@ -8,6 +8,7 @@ const firstStart = ["test/unit/backends/host-log/first-start.test.ts"] as const;
 const deferral = ["test/unit/backends/host-log/snapshot-deferral.test.ts"] as const;
 const polling = ["test/unit/backends/host-log/polling.test.ts"] as const;
 const operations = ["test/unit/backends/host-log/operations.test.ts"] as const;
+const replaced = ["test/unit/recovery/replaced-entries.test.ts"] as const;
 
 export const HOST_LOG_MUTANTS: readonly Mutant[] = [
   {
@@ -391,6 +392,18 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: operations,
+  },
+  {
+    name: "a host's recovery trusts a record that has returned to the snapshot's position",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/recovery/host-log/replaced-entries.ts",
+        find: "return digest === state.digest;",
+        replace: "return true;",
+      },
+    ],
+    tests: replaced,
   },
   {
     name: "a host saves another snapshot after a failed read-back",

@@ -62,7 +62,7 @@ function showsLaterState(record: LogRecord, state: Progress, isContinued: boolea
  * leader's last record proves nothing, because it may have appended that again after the loss.
  * An earlier leader's records give no bound, because they could also have been written after it.
  */
-function precedesLoss(record: LogRecord, position: number, { leader }: Progress): boolean {
+export function precedesLoss(record: LogRecord, position: number, { leader }: Progress): boolean {
   if (record.writer !== leader?.writer || record.serial >= leader.serial) return false;
   return record.seen.position < position && position < leader.position;
 }

@@ -54,3 +54,11 @@ test("nodes keep every record if a trim in flight makes a lost tail look trimmed
     { ...LOST_TAIL, witnesses: "all", source: "last backup" },
   ]);
 });
+
+test("a recovery keeps every record if a lost one returns to the snapshot's position", async () => {
+  const unwitnessed = { ...LOST_TAIL, witnesses: "none", readEnds: "with its connection" } as const;
+  await simulateDisasters(1742336409, true, [
+    { ...unwitnessed, source: "last backup" },
+    { ...unwitnessed, repeatsAppend: true },
+  ]);
+});

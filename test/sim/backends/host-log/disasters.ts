@@ -19,8 +19,8 @@ export const anyDisaster = fc.record({
    */
   witnesses: fc.constantFrom("all", "follower", "overtaken follower", "none"),
   readEnds: fc.constantFrom("after a page", "with its connection"),
-  /** Whether the leader's last record arrives again after the loss. */
-  repeatsAppend: fc.boolean(),
+  /** Whether the leader's last record arrives again after the loss, perhaps at its old position. */
+  repeatsAppend: fc.constantFrom(false, false, true, "in its place"),
   reusesPositions: fc.boolean(),
   source: fc.oneof(
     fc.constant("storage"),
@@ -204,7 +204,9 @@ class Run {
     const firstNew = hosts.log.last + 1;
     const written: string[] = [];
     if (isOvertaken) await this.#overtakeFollower(oldEnd);
-    for (let count = hosts.prng.pick([0, 2, 30]); count > 0; count--) {
+    const isInPlace = disaster.repeatsAppend === "in its place" && hosts.backend.isConsecutive;
+    const room = isInPlace && inFlight ? inFlight.position - hosts.log.last - 1 : undefined;
+    for (let count = room ?? hosts.prng.pick([0, 2, 30]); count > 0; count--) {
       written.push(await this.#write());
     }
     if (disaster.repeatsAppend && inFlight) await hosts.backend.append(inFlight.bytes);
@@ -226,7 +228,7 @@ class Run {
       backup,
       firstNew,
       hasLaterRecords:
-        isOvertaken || (disaster.repeatsAppend && loses !== "nothing" && !isWitnessed),
+        isOvertaken || (disaster.repeatsAppend !== false && loses !== "nothing" && !isWitnessed),
       written: written.filter((text) => remaining.includes(text)),
       isEvident: isWitnessed && (survivors.length > 0 || hosts.backend.isConsecutive === true),
       hasHistory: survivors.filter(({ bytes }) => isCommands(bytes)).length > 1,

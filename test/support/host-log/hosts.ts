@@ -20,6 +20,12 @@ import { LossyLog } from "./lossy-log.ts";
 export type Host = Awaited<ReturnType<Hosts["start"]>>;
 type Parts = { readonly journal?: Journal; readonly timers?: Timers };
 
+/**
+ * A time limit for embedded commands that catches only hangs. A busy machine can reach the default
+ * limit, and would thereby change the outcome of a run in virtual time.
+ */
+export const HANG_LIMIT_MS = 60_000;
+
 /** Stores every command that it receives, so that a repeated one shows. */
 export class Journal implements StateMachine {
   lines: {
@@ -149,7 +155,7 @@ export class Hosts {
     const random = () => this.prng.next();
     const { machine, oracle, start } = embedInWorld<M>(
       { ...machines, journal },
-      { timers, serverTimers: timers, random, startId, partBytes },
+      { timers, serverTimers: timers, random, startId, partBytes, commandLimitMs: HANG_LIMIT_MS },
     );
     const log = await HostLogNode.open(
       { backend: this.backend, node, machine, hostChannel: "journal", ...options },

@@ -101,6 +101,7 @@ test("a faulty command fails alone, and takes no number", async () => {
 
 test("an endless loop is stopped in its first run, even on a busy leader", async () => {
   using pods = new Pods();
+  pods.hasTimeLimit = true;
   const faulty = defineMachine({
     ...LEDGER,
     commands: {
@@ -126,6 +127,7 @@ test("an endless loop is stopped in its first run, even on a busy leader", async
 
 test("an endless loop runs once, although its node resends it behind other calls", async () => {
   using pods = new Pods();
+  pods.hasTimeLimit = true;
   let runs = 0;
   // Virtual time does not pass while a command runs, so each run moves the clock.
   const { timers } = pods.hosts;

@@ -14,7 +14,7 @@ import type { HostLogOptions, LogBackend } from "../../../../src/backends/host-l
 import { decodeRecord } from "../../../../src/backends/host-log/record.ts";
 import { type LogFields, silentLogger } from "../../../../src/lib/base/logger.ts";
 import type { FaultyProcess } from "../../../support/host-log/faulty-process.ts";
-import { Hosts } from "../../../support/host-log/hosts.ts";
+import { HANG_LIMIT_MS, Hosts } from "../../../support/host-log/hosts.ts";
 
 export interface Invoice {
   readonly ref: string;
@@ -55,6 +55,8 @@ export class Pods implements Disposable {
   readonly logged: { event: string; message: string }[] = [];
   /** The duration of an append. */
   appendMs = 1;
+  /** Whether the nodes that start next have the product's time limit for commands. */
+  hasTimeLimit = false;
   #starts = 0;
 
   get events(): readonly string[] {
@@ -76,7 +78,8 @@ export class Pods implements Disposable {
       startId: `pod-${node}`,
       writer: `pod-${node}`,
     };
-    const embedded = embedInWorld(machines, { ...world, serverTimers: timers });
+    const commandLimitMs = this.hasTimeLimit ? undefined : HANG_LIMIT_MS;
+    const embedded = embedInWorld(machines, { ...world, serverTimers: timers, commandLimitMs });
     const backend: LogBackend = process ?? {
       ...this.hosts.backend,
       append: (bytes) => this.pass(this.appendMs).then(() => this.hosts.backend.append(bytes)),

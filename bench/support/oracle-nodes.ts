@@ -87,13 +87,8 @@ export function servedBy(cluster: BenchCluster): Served {
   };
 }
 
-/** Runs `tsoracle init`, unless the checkout is one of 0.11.0, whose servers initialise themselves. */
 function initialise({ checkout = ROOT }: OracleNodesOptions, ...args: readonly string[]): void {
-  const init = (...words: readonly string[]): string =>
-    execFileSync(process.execPath, [join(checkout, "bin/tsoracle.js"), "init", ...words], {
-      encoding: "utf8",
-    });
-  if (init("--help").includes("--cluster")) init(...args);
+  execFileSync(process.execPath, [join(checkout, "bin/tsoracle.js"), "init", ...args]);
 }
 
 async function startNodes(

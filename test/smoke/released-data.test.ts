@@ -7,8 +7,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { afterEach, expect, test } from "vitest";
-import { startNode } from "../../src/app/index.ts";
+import { afterEach, describe, expect, test } from "vitest";
+import { restoreBackup, startNode } from "../../src/app/index.ts";
 import { openImport } from "../../src/cli/io/input-files.ts";
 import { writeOutput } from "../../src/cli/io/output-files.ts";
 import { OracleClient } from "../../src/client/index.ts";
@@ -227,6 +227,46 @@ test.each(["0.2.0", "0.3.0", "0.9.0"])(
     expect(node.status().problems).toEqual([]);
   },
 );
+
+describe.each([
+  { folder: "0.11.0", token: 1799523087761n, timestamp: 471734177804845056n },
+  { folder: "0.12.0", token: 1799523090915n, timestamp: 471734178669133824n, hasClaims: true },
+])("an application of $folder", ({ folder, token, timestamp, hasClaims }) => {
+  async function continueFrom(directory: string, archive: string) {
+    const options = { machines: { ledger }, logger: silentLogger, deadlineMs: 60_000 };
+    const node = await startNode({ ...options, directory, archive: { directory: archive } });
+    cleanups.push(() => node.close());
+    const { issue } = node.machines.ledger;
+    expect(await issue("order-65")).toBe(65n);
+    if (hasClaims) expect(await issue("order-64", { claim: "order-64" })).toBe(64n);
+    expect(await readInvoices(node)).toEqual(
+      Array.from({ length: 65 }, (_, index) => `${index + 1} order-${index + 1}`),
+    );
+    expect(await node.oracle.getTs()).toBeGreaterThan(timestamp);
+    return node;
+  }
+
+  test("keeps its rows, claims, fencing tokens and the position of its consumer", async () => {
+    const directory = unpacked("application", join(FIXTURES, folder));
+    const node = await continueFrom(directory, join(directory, "../archive"));
+    expect(await node.oracle.getSeq("tickets")).toMatchObject({ start: 3n });
+    expect(await node.oracle.getSeq("tickets", 3, { claim: "a" })).toMatchObject({ start: 0n });
+    expect(await node.oracle.withLease("worker", (lease) => lease.token)).toBeGreaterThan(token);
+    const published: unknown[] = [];
+    node.consume("ledger", "publisher", ({ writes }) => void published.push(writes[0]?.key), {
+      from: "start",
+    });
+    const unpublished = Array.from({ length: 55 }, (_, index) => BigInt(index + 11));
+    await expect.poll(() => published).toEqual(unpublished);
+  });
+
+  test("is restored from its archive", async () => {
+    const archive = join(unpacked("application", join(FIXTURES, folder)), "../archive");
+    const directory = join(emptyDirectory(), "restored");
+    await restoreBackup({ archive, directory, sequences: { invoices: 65n, tickets: 3n } });
+    await continueFrom(directory, archive);
+  });
+});
 
 const SINCE_MS = 1_798_156_800_000;
 

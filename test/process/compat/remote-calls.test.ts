@@ -1,7 +1,6 @@
 /** `connect` clients and application nodes of the previous release and of the present build. */
 import { afterEach, expect, onTestFinished, test } from "vitest";
 import { connect } from "../../../src/client/index.ts";
-import { runInProcess } from "../../support/in-process.ts";
 import {
   checkEffects,
   createExposingCluster,
@@ -47,10 +46,13 @@ test(`clients of both builds call every node during an upgrade from ${PREVIOUS_R
   const callEveryNode = async () => {
     for (const { machines, queries } of pinned) {
       const order = `single-${single.size}`;
-      const number = await machines.ledger.issue(order);
+      const number = await machines.ledger.issue(order, { claim: order });
       single.set(order, number);
       expect((await queries.ledger.list(number))[0]).toEqual([number, order]);
     }
+    // The present leader knows the claims that the leaders of both builds have stored.
+    const { issue } = open().machines.ledger;
+    for (const [order, number] of single) expect(await issue(order, { claim: order })).toBe(number);
     await Promise.all(steady.map((calls) => calls.progress()));
   };
   const deploy = new RollingDeploy(cluster, released, callEveryNode);
@@ -63,16 +65,3 @@ test(`clients of both builds call every node during an upgrade from ${PREVIOUS_R
   expect(steady.flatMap(({ failed }) => [...failed])).toEqual([]);
   await checkEffects(open(), [...steady, { resolved: single, failed: new Map() }]);
 }, 240_000); // six or more restarts under load
-
-test(`a node of ${PREVIOUS_RELEASE} refuses a claim, and the message names the cause`, async () => {
-  const command = unpackReleasedBuild(processes.directory());
-  const { endpoints, start, open, close } = await createExposingCluster(processes, 1);
-  onTestFinished(close);
-  await start(0, { ...PRESENT, library: locateModule(command, "app/index.js") });
-  const { count } = open().machines.ledger;
-  const message = expect.stringContaining("0.11.0 or earlier");
-  await expect(count("a", { claim: "a" })).rejects.toMatchObject({ message });
-  const line = ["call", "ledger", "count", '"a"', "--claim", "a", "--endpoints", endpoints.join()];
-  expect(await runInProcess(line)).toMatchObject({ code: 2, stderr: message });
-  expect(await count("a")).toBe(1);
-});

@@ -13,7 +13,6 @@ import { unpack } from "../../support/disk/unpack.ts";
 import { HandWrittenLedger, proposeOrder } from "../../support/hand-written-ledger.ts";
 import { encodeCents, HandWrittenVouchers } from "../../support/hand-written-vouchers.ts";
 import { runInProcess } from "../../support/in-process.ts";
-import { locateModule, unpackReleasedBuild } from "../../support/processes/released-build.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 import { until } from "../../support/until.ts";
 
@@ -74,32 +73,15 @@ test.each([
   { name: "relaxed", minimumCents: 0, error: "vouchers accepts entry 8," },
 ])("a $name rule for a command without a number is refused", async ({ minimumCents, error }) => {
   const directory = unpackLog("plain");
-  await expect(pay(startNode, directory, { minimumCents })).rejects.toThrow(error);
-  expect(await pay(startNode, directory, {})).toBe(1_251);
-});
-
-test("the previous release ignores the verdicts on such commands, and compares the others", async () => {
-  const command = unpackReleasedBuild(processes.directory());
-  const released: { startNode: typeof startNode } = await import(
-    locateModule(command, "app/index.js")
-  );
-  const directory = unpackLog("plain");
-  await expect(pay(released.startNode, directory, { minimumOrderCents: 100 })).rejects.toThrow(
-    "books refuses entry 10,",
-  );
-  expect(await pay(released.startNode, directory, {})).toBe(1_251);
-  expect(await pay(startNode, directory, {})).toBe(1_252);
+  await expect(pay(directory, { minimumCents })).rejects.toThrow(error);
+  expect(await pay(directory, {})).toBe(1_251);
 });
 
 /** Starts a node, pays one cent, and returns the total of all payments. */
-async function pay(
-  start: typeof startNode,
-  directory: string,
-  { minimumCents = 1, minimumOrderCents = 1 },
-): Promise<number> {
+async function pay(directory: string, { minimumCents = 1 }): Promise<number> {
   const vouchers = new HandWrittenVouchers(minimumCents);
-  const machines = { books: new HandWrittenLedger(minimumOrderCents), vouchers };
-  await using node = await start({ directory, machines, logger: silentLogger });
+  const machines = { books: new HandWrittenLedger(), vouchers };
+  await using node = await startNode({ directory, machines, logger: silentLogger });
   await Promise.race([node.done, node.oracle.getTs().catch(() => node.done)]);
   await node.machines.vouchers.propose(encodeCents(1));
   expect(node.status().problems).toEqual([]);

@@ -62,8 +62,7 @@ export class OracleCluster extends NodeGroup<NodeNumber> {
       ];
       const spawn = (env: Environment): Running => {
         const command = options.command?.(node);
-        // The previous release needs no permit, and would take it for a foreign file.
-        if (isNew && command === undefined) permitCluster(cluster.directory(node));
+        if (isNew) permitCluster(cluster.directory(node));
         isNew = false;
         cluster.links.proxies.get(node)?.open();
         return cluster.processes.start([...args, ...(options.startArgs?.(node) ?? [])], {

@@ -12,7 +12,7 @@ const RELEASES = fileURLToPath(new URL("../../fixtures/released", import.meta.ur
 const INSTALLED = fileURLToPath(new URL("../../../node_modules", import.meta.url));
 
 /** The release that users upgrade from. `check-release.ts` compares it with the changelog. */
-export const PREVIOUS_RELEASE = "0.11.0";
+export const PREVIOUS_RELEASE = "0.12.0";
 
 /**
  * Unpacks the release into an empty directory, with links to its dependencies. Returns its command.

@@ -4,8 +4,7 @@ import { execFileSync } from "node:child_process";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import * as fc from "fast-check";
-import { addExtension, unpack } from "msgpackr";
-import { Packr } from "msgpackr-2.1.3";
+import { addExtension, Packr, unpack } from "msgpackr";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { createCodec, whole } from "../../../src/lib/base/encoding/shape.ts";
 import { decodeValue, encodeValue, VALUE_BYTES_MAX } from "../../../src/machine/encoding/values.ts";
@@ -17,8 +16,29 @@ const WRONG_FORMAT = expect.objectContaining({ code: "TSO_WRONG_FORMAT" });
 const ROW = { id: 1n, text: "é".repeat(80), lines: [{ at: new Date(1), cents: -1.5 }] };
 
 function check(value: unknown, bytes = encode(value)): void {
-  expect(bytes.toString("hex")).toBe(packer.pack(value).toString("hex"));
+  expect(bytes.toString("hex")).toBe(packAsReleased(value));
   deepStrictEqual(decodeValue(bytes), value);
+}
+
+/** Returns msgpackr's bytes in hexadecimal, but with the 96-bit form for every Date after 2106. */
+function packAsReleased(value: unknown): string {
+  const pack = (each: unknown) => packer.pack(each).toString("hex");
+  const longForms = new Map<string, string>();
+  for (const date of listDates(value)) {
+    const seconds = Math.floor(date.getTime() / 1_000);
+    if (seconds < 2 ** 32) continue;
+    const nanos = (date.getUTCMilliseconds() * 1e6).toString(16).padStart(8, "0");
+    longForms.set(pack(date), `c70cff${nanos}${seconds.toString(16).padStart(16, "0")}`);
+  }
+  if (longForms.size === 0) return pack(value);
+  const packed = new RegExp([...longForms.keys()].join("|"), "g");
+  return pack(value).replace(packed, (found) => longForms.get(found) ?? found);
+}
+
+function listDates(value: unknown): Date[] {
+  if (value instanceof Date) return [value];
+  const hasMembers = typeof value === "object" && value !== null && !ArrayBuffer.isView(value);
+  return hasMembers ? Object.values(value).flatMap(listDates) : [];
 }
 
 // Release 0.2.0 wrote these bytes. Never regenerate them: logs hold hashes of encoded values.

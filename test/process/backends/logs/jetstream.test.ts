@@ -3,9 +3,9 @@ import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { type JetStreamManager, jetstreamManager } from "@nats-io/jetstream";
+import { type JetStreamManager, jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { Objm } from "@nats-io/obj";
-import { connect, type NatsConnection } from "@nats-io/transport-node";
+import { connect, headers, type NatsConnection } from "@nats-io/transport-node";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { Brokers, createStream, dial } from "../../../../examples/bring-your-own-log/brokers.ts";
 import { listBackendTests } from "../../../../examples/bring-your-own-log/conformance.ts";
@@ -15,8 +15,11 @@ import {
 } from "../../../../src/backends/logs/jetstream/index.ts";
 import type { LogBackend } from "../../../../src/index.ts";
 import { OracleMachine, openHostLog } from "../../../../src/index.ts";
-import * as released from "../../../fixtures/released/0.5.0/log.ts";
-import { expectSharedLog } from "../../../support/host-log/upgrade.ts";
+import {
+  expectSharedLog,
+  expectStoredLog,
+  readStoredLog,
+} from "../../../support/host-log/upgrade.ts";
 import { JetStreamServers } from "../../../support/jetstream-servers.ts";
 import { reservePorts } from "../../../support/processes/ports.ts";
 import { Processes } from "../../../support/processes/server-process.ts";
@@ -26,43 +29,6 @@ import { issue } from "../../../support/wire/certificates.ts";
 import { FaultProxy } from "../../../support/wire/fault-proxy.ts";
 
 const ENTRY = Uint8Array.of(1);
-
-test.skipIf(isMissing("nats-server"))(
-  "the backend shares its stream and bucket with a copy of 0.5.0's example",
-  async () => {
-    // By default, servers confirm a new consumer on one route, and announce its subscription on
-    // another. A first pull that precedes the announcement is dropped, and the old reader then waits
-    // for 30 s or more. A single route keeps the two in order.
-    const brokers = new Brokers(await reservePorts(9), TOOLS_ENV, { cluster: { pool_size: -1 } });
-    onTestFinished(() => brokers.stop());
-    const nats = await dial(brokers.servers);
-    onTestFinished(() => nats.close());
-    const stream = "shared";
-    await createStream(nats, stream);
-    const connection = { servers: [...brokers.servers] };
-    const backend = await createJetStreamLog({
-      connection,
-      monitoring: brokers.monitoring,
-      stream,
-      deletesEntries: true,
-    });
-    onTestFinished(() => backend.close());
-    const old = await released.openJetStream(nats, stream, { deletesEntries: true });
-    await expectSharedLog([old, backend, old]);
-    for (const [writer, reader] of [
-      [old, backend],
-      [backend, old],
-    ] as const) {
-      const bytes = randomBytes(256 * 1024 + 1);
-      await writer.saveSnapshot(1_000, bytes);
-      await writer.saveSnapshot(999, ENTRY);
-      expect(bytes.equals((await reader.loadSnapshot()) ?? expect.fail())).toBe(true);
-    }
-    await backend.trim(1_000);
-    const { state } = await (await jetstreamManager(nats)).streams.info(`OBJ_${stream}`);
-    expect(state.messages, "three chunks and a description").toBe(4);
-  },
-);
 
 test.skipIf(isMissing("nats-server"))(
   "a first start survives the loss of the bucket's leader, and the next one does without it",
@@ -143,6 +109,27 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
     expect((await pages.next()).value).toMatchObject([{ position: 1 }]);
     return pages;
   }
+
+  test("it continues the stream and the bucket that the example of 0.5.0 has written", async () => {
+    await createStream(nats, "released");
+    for (const message of JSON.parse(readStoredLog("jetstream.json.gz"))) {
+      const fields = headers();
+      for (const name in message.headers) fields.set(name, message.headers[name]);
+      const data = Buffer.from(message.data, "base64");
+      await jetstream(nats).publish(message.subject, data, { headers: fields });
+    }
+    await expectStoredLog(await open({ stream: "released", deletesEntries: true }));
+  });
+
+  test("a trim keeps only the chunks of the newest snapshot, even if an older one came last", async () => {
+    const backend = await create({});
+    const bytes = randomBytes(256 * 1024 + 1);
+    await backend.saveSnapshot(1_000, bytes);
+    await backend.saveSnapshot(999, ENTRY);
+    expect(bytes.equals((await backend.loadSnapshot()) ?? expect.fail())).toBe(true);
+    await backend.trim(1_000);
+    expect((await readState(`OBJ_${stream}`)).messages, "three chunks and a description").toBe(4);
+  });
 
   test("a start on another, empty stream names it, and writes nothing", async () => {
     const opening = openHostLog({ backend: await create(), machine: new OracleMachine(), node: 1 });

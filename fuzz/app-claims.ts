@@ -49,7 +49,7 @@ function checkCall(command: string): void {
   if (!command.startsWith("append+")) return;
   const journal = new Journal();
   for (const serial of [1, 2]) {
-    const fork = journal.createFork({ timestamp: BigInt(serial), allowsClaims: true });
+    const fork = journal.createFork({ timestamp: BigInt(serial) });
     const session = { disk: "a", boot: 1, nonce: 1 };
     fork.run({ session, waitingFrom: 1, after: 0, calls: [{ serial, command, input: INPUT }] });
     journal.commit(fork.finish());

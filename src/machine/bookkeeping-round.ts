@@ -6,7 +6,7 @@ import { toStoredRow } from "./tables/rows.ts";
 import { WriteSet } from "./tables/writes.ts";
 
 /**
- * A replica recognises bookkeeping by the command's name, and one of 0.11.0 would put the writes of
+ * A replica recognises bookkeeping by the command's name, and one of 0.12.0 would put the writes of
  * a new name into the feed. These rounds therefore borrow the name of the consumers' command. No
  * cursor moves, because replicas apply the logged writes without running the command.
  */

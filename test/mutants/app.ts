@@ -76,17 +76,6 @@ export const APP_MUTANTS: readonly Mutant[] = [
     tests: MISTAKES,
   },
   {
-    name: "app: values: tx.timeMs is undefined instead of refused",
-    edits: [
-      {
-        file: "src/machine/transaction.ts",
-        find: 'Object.defineProperty(tx, "timeMs", REFUSED_TIME);',
-        replace: "",
-      },
-    ],
-    tests: MISTAKES,
-  },
-  {
     name: "app: values: an undefined prefix selects every row",
     edits: [{ file: "src/machine/tables/ranges.ts", find: '"prefix" in range', replace: "false" }],
     tests: QUERIES,

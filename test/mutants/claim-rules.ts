@@ -77,7 +77,7 @@ export const CLAIM_RULE_MUTANTS: readonly Mutant[] = [
     tests: rules,
   },
   {
-    name: "a claim without other writes has a format that 0.11.0 reads",
+    name: "a claim without other writes has a format without claims",
     edits: [
       {
         file: "src/machine/feed.ts",
@@ -88,12 +88,12 @@ export const CLAIM_RULE_MUTANTS: readonly Mutant[] = [
     tests: formats,
   },
   {
-    name: "a claim is stored while a member is too old",
+    name: "the active commands lack the mark for claims",
     edits: [
       {
-        file: "src/app/members/members.ts",
-        find: "if (lacking.length === 0 || !hasClaimsMark(active)) return lacking;",
-        replace: "",
+        file: "src/machine/format-marks.ts",
+        find: "[...commands, CLAIMS_MARK]",
+        replace: "commands",
       },
     ],
     tests: members,

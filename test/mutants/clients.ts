@@ -222,17 +222,6 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
     tests: SESSIONS,
   },
   {
-    name: "connect: a snapshot forgets that there were sessions",
-    edits: [
-      {
-        file: "src/machine/snapshot.ts",
-        find: "clients.isUsed && clients.size === 0",
-        replace: "false",
-      },
-    ],
-    tests: ["test/unit/machine/stored-formats.test.ts"],
-  },
-  {
     name: "connect: a call loses its claim",
     breaks: ["commands"],
     edits: [

@@ -25,6 +25,6 @@ export function openStoredFeed({ name, state, hasInputs }: Replica): {
   if (rows !== undefined && feed !== undefined) return { rows, seed: feed.seed };
   if (hasInputs) throw new OracleError("TSO_NOT_ACTIVE", NEEDS_EFFECTS);
   throw new NotReady(
-    `the leader has not added the feed of machine ${name} yet. If this persists, check that it runs a release of tsoracle after 0.11.0, and see the problems in its status`,
+    `the leader has not added the feed of machine ${name} yet. If this persists, see the problems in its status`,
   );
 }

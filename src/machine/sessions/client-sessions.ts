@@ -54,11 +54,6 @@ export function measureResult(result: CallResult): number {
 }
 
 export class ClientSessions {
-  /**
-   * Whether a session was ever opened. Snapshots record this, so that a leader of 0.11.0 continues
-   * to accept clients while a member is down.
-   */
-  isUsed = false;
   /** The sessions by ID, in the order of opening. */
   readonly #sessions = new Map<string, ClientSession>();
   readonly #bytesByUser = new Map<string, number>();
@@ -92,7 +87,6 @@ export class ClientSessions {
 
   open(id: string, user: string, applied = 0): ClientSession {
     const session = { id: toSessionId(id), user, applied, results: new Map() };
-    this.isUsed = true;
     this.#sessions.set(id, session);
     this.#count(user, SESSION_BYTES);
     return session;
@@ -115,7 +109,6 @@ export class ClientSessions {
 
   clone(): ClientSessions {
     const copy = new ClientSessions();
-    copy.isUsed = this.isUsed;
     for (const { id, user, applied, results } of this.#sessions.values()) {
       const session = copy.open(clientIdOf(id), user, applied);
       for (const [serial, result] of results) copy.addResult(session, serial, result);

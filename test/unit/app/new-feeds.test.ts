@@ -105,7 +105,7 @@ test("another node's burst does not cost a new consumer its starting point", asy
   expect(seen).toEqual([100]);
 });
 
-/** Starts a leader that drops requests for a feed, as tsoracle 0.11.0 does, and a newer follower. */
+/** Starts a leader that never receives a request for a feed, and a newer follower. */
 async function startUnderDeafLeader(pods: Pods) {
   const older = await pods.start(
     { shop: plain },

@@ -34,8 +34,10 @@ test("a snapshot keeps the user, the last serial and the results of a session", 
   ]);
 });
 
-test("a snapshot records that there have been sessions", () => {
-  expect(restoreClients(fixture.emptyChunk)).toMatchObject({ isUsed: true, size: 0 });
+test("a stored chunk without sessions is read", () => {
+  const state = createState();
+  restoreChunk(state, fromHex(fixture.emptyChunk));
+  expect(state.clients.size).toBe(0);
 });
 
 test("a state that never had a client is stored in the oldest formats", () => {

@@ -6,7 +6,8 @@ import { addressOf, NodeWorld } from "../../support/paxos/node-world.ts";
 import { createOldTransport, OLD_FORMATS } from "../../support/paxos/old-release.ts";
 import { identityOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
 
-const REMEDY = /before 0\.10\.0.*stop all nodes and upgrade them together.*0\.11\.0 first/;
+/** The release through which such a peer must be upgraded. */
+const REMEDY = /\b0\.12\.0\b/;
 
 let world: NodeWorld;
 beforeEach(() => {
@@ -103,7 +104,7 @@ test("I8: a node that is too old cannot join, and the leader logs the reason", a
     formats: OLD_FORMATS,
   });
   const answer = await joiner.ask?.({ address: addressOf(leader.node), bytes, timeoutMs: 1_000 });
-  const reason = expect.stringMatching(/format 11.*start it with the release of the other nodes/);
+  const reason = expect.stringMatching(/\bformat 12\b/);
   expect(answerCodec.decode(answer ?? new Uint8Array())).toEqual({
     type: "refused",
     kind: "final",

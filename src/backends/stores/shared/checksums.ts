@@ -2,10 +2,9 @@
  * The checksums of stored values. By default, neither etcd nor PostgreSQL before 18 verifies what it
  * reads from its disk.
  *
- * A server of 0.11.0 can share the store, and refuses any additional byte or field. Each checksum is
- * therefore in a part of the value that such a server ignores. A checked value has a long form of
- * msgpack's list header, whereas a value that such a server has written, or rewritten, has the
- * shortest. Changing one header into the other leaves trailing bytes, so no decoder accepts it.
+ * Each checksum is in a part of the value that has no effect on the state. A checked value has a
+ * long form of msgpack's list header, whereas a value from before 0.12.0 has the shortest. Changing
+ * one header into the other leaves trailing bytes, so no decoder accepts it.
  */
 import { crc32 } from "node:zlib";
 import { sameBytes } from "../../../lib/base/encoding/bytes.ts";
@@ -54,7 +53,7 @@ export function decodeStored<T>(
   }
 }
 
-/** A field whose contents do not matter to a server of 0.11.0, and that holds a CRC-32. */
+/** A field that has no effect on the state, and that holds a CRC-32. */
 export interface ChecksumField {
   /** Returns the field's offset in a checked value of this length. */
   readonly locate: (length: number) => number;

@@ -67,7 +67,7 @@ test("a round sees the claims of those in flight and their memory, but not those
     const quota = (bytes: number): undefined => {
       grown += bytes;
     };
-    const fork = journal.createFork({ timestamp: 1n, allowsClaims: true, quota });
+    const fork = journal.createFork({ timestamp: 1n, quota });
     for (const round of pending) fork.assume(round);
     fork.run({ session: { disk, boot: 1, nonce: 1 }, waitingFrom: 1, after: 0, calls: [call] });
     const round = fork.finish();

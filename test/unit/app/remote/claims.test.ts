@@ -176,12 +176,12 @@ test("a claim in the place of an input that the command ignores changes nothing"
   expect(await follower.machines.desk.ticket(undefined, { claim: "a" })).toBe(0n);
 });
 
-test("embedded machines refuse a misplaced claim too, and name the upgrade step", async () => {
+test("embedded machines refuse a misplaced claim too", async () => {
   using pods = new Pods();
   const { machines } = await pods.start({ desk });
   await expect(machines.desk.ticket({ claim: "a" } as never)).rejects.toMatchObject({
     code: "TSO_COMMAND_REFUSED",
-    detail: expect.stringContaining("upgrade-notes.md#definitions-and-commands"),
+    detail: expect.stringContaining("ticket(undefined, { claim })"),
   });
   expect(await machines.desk.ticket(undefined, { claim: "a" })).toBe(0n);
 });

@@ -40,7 +40,7 @@ const m = defineMachine({
       tx.now.setTime(before + 1);
       return {
         moved: tx.now.getTime() - before,
-        time: attempt(() => Object(tx).timeMs - before),
+        time: "timeMs" in tx ? Number(tx.timeMs) - before : "absent",
         text: attempt(() => years.keys({ before: "2025" as never })),
         missing: attempt(() => years.keys(null as never)),
         noPrefix: attempt(() => pairs.keys({ prefix: undefined as never })),
@@ -66,7 +66,7 @@ test("a command cannot change tx.now, and its wrong arguments are explained", as
   const node = cluster.node(1);
   expect(await node.machines.m.blunder(undefined)).toEqual({
     moved: 0,
-    time: expect.stringContaining("TSO_INVALID_ARGUMENT: tx.timeMs was removed"),
+    time: "absent",
     text: expect.stringContaining("TSO_INVALID_ARGUMENT: a bound of table years"),
     missing: expect.stringContaining("TSO_INVALID_ARGUMENT: a range of table years is null"),
     noPrefix: expect.stringContaining("TSO_INVALID_ARGUMENT: the prefix of a range of table pairs"),

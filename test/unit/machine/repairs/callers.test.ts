@@ -1,12 +1,10 @@
 /** The caller of a change, and the format that stores it. */
 import { expect, test } from "vitest";
 import { FORMATS } from "../../../../src/lib/base/member-formats.ts";
-import { CURSOR_COMMAND } from "../../../../src/machine/built-ins/cursors.ts";
 import { itemCodec } from "../../../../src/machine/feed.ts";
 import { roundCodec } from "../../../../src/machine/round.ts";
 import { encodeState, restoreChunk } from "../../../../src/machine/snapshot.ts";
 import { createState } from "../../../../src/machine/state.ts";
-import { createInactive } from "../../../../src/machine/transaction.ts";
 import fixture from "../../../fixtures/formats/audit.json" with { type: "json" };
 import { bank, startBank } from "../../../support/bank.ts";
 import { fromHex, toHex } from "../../../support/decoding.ts";
@@ -31,7 +29,7 @@ test("a change has its authenticated caller, and a call on a node has none", asy
 test("a member that is too old delays no caller or correction, and catches up once upgraded", async () => {
   let isOld = false;
   await using run = await startBank({
-    formats: (id) => FORMATS.filter((format) => !isOld || id !== 3 || format < 9),
+    formats: (id) => FORMATS.filter((format) => !isOld || id !== 3 || format < 12),
   });
   const { cluster } = run;
   const revisionOf = (id: number) =>
@@ -43,31 +41,13 @@ test("a member that is too old delays no caller or correction, and catches up on
     cluster
       .node(1)
       .status()
-      .peers.some(({ problem }) => problem?.includes("0.10.0")),
+      .peers.some(({ problem }) => problem?.includes("0.12.0")),
   );
   expect((await callAsAlice(run)).user).toBe("alice");
   await cluster.node(1).correct("a", NEW_ROW);
   isOld = false;
   await cluster.deploy(3, MACHINES);
   await cluster.until("it catches up", () => revisionOf(3) === revisionOf(1));
-});
-
-test("the active commands have the marks by which 0.11.0 records callers and deletions", async () => {
-  await using run = await startBank();
-  await run.set({ x: 1 });
-  const { state } = run.cluster.node(1).parts.application.findMachine("a").machine;
-  expect(state.active.commands).toEqual(expect.arrayContaining(["#format=9", "#format=10"]));
-});
-
-test("a built-in command that a leader of 0.11.0 refuses is explained", async () => {
-  await using run = await startBank();
-  const hosted = run.cluster.node(1).parts.application.findMachine("a");
-  const call = { serial: 1, command: CURSOR_COMMAND, input: new Uint8Array() };
-  const failure = createInactive("a", call.command);
-  expect(hosted.toError(call, failure)).toMatchObject({
-    code: "TSO_NOT_ACTIVE",
-    detail: expect.stringContaining("must first hear from every member"),
-  });
 });
 
 test("a correction works while a member is down, even if the others have restarted since", async () => {
@@ -79,7 +59,7 @@ test("a correction works while a member is down, even if the others have restart
   expect(await run.readBalances()).toEqual({ new: 1 });
 });
 
-test("the frozen round, item and snapshot chunk are read, and written identically", () => {
+test("the frozen round and item are written identically, and the frozen snapshot chunk is read", () => {
   const attribution = { user: "alice", reason: "é", reverts: { position: 7, hash: 8 } };
   const round = roundCodec.decode(fromHex(fixture.round));
   expect(round).toMatchObject({
@@ -92,6 +72,8 @@ test("the frozen round, item and snapshot chunk are read, and written identicall
   expect(toHex(itemCodec.encode(item))).toBe(fixture.item);
   const state = createState();
   restoreChunk(state, fromHex(fixture.chunk));
-  expect([...encodeState(state)].map(toHex)).toContain(fixture.chunk);
+  expect([...encodeState(state)], "the chunk has no state").toEqual([
+    ...encodeState(createState()),
+  ]);
   expect(Object.values(fixture).map((hex) => fromHex(hex)[1])).toEqual([4, 2, 4]);
 });

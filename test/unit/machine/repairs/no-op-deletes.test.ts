@@ -15,7 +15,7 @@ import {
   resolveCursor,
 } from "../../../../src/machine/feed.ts";
 import { roundCodec } from "../../../../src/machine/round.ts";
-import { encodeState, restoreChunk } from "../../../../src/machine/snapshot.ts";
+import { restoreChunk } from "../../../../src/machine/snapshot.ts";
 import { createState, openRows } from "../../../../src/machine/state.ts";
 import { FEED_TABLE } from "../../../../src/machine/tables/catalog.ts";
 import { decodeWrites, NO_WRITES, WriteSet } from "../../../../src/machine/tables/writes.ts";
@@ -133,7 +133,8 @@ test("the format is written only if it is needed, even while a member is down", 
   async function isWrittenAfter(writes: Record<number, string>, key: number): Promise<boolean> {
     await cluster.node(1).machines.a.replaceNotes([[key], writes]);
     const { state } = cluster.node(1).parts.application.findMachine("a").machine;
-    return [...encodeState(state)].map(toHex).includes(fixture.chunk);
+    const item = readNewest(openRows(state, FEED_TABLE)) ?? expect.fail("the feed has no item");
+    return Object(itemCodec.decode(item)).noOpDeletes !== undefined;
   }
   expect(await isWrittenAfter({ 1: "set again" }, 1)).toBe(false);
   cluster.kill(3);
@@ -157,5 +158,5 @@ test("the frozen round, items and snapshot chunks are read, and written identica
   expect(openRows(state, FEED_TABLE).get(2)).toBe(fixture.firstRow);
   const restored = createState();
   restoreChunk(restored, fromHex(fixture.chunk));
-  expect(restored.hasNoOpDeletes).toBe(true);
+  expect(restored.tables.size, "the chunk has no state").toBe(0);
 });

@@ -11,7 +11,6 @@ import { DEFAULT_LIMITS } from "../../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../../src/oracle/rules/machine.ts";
 import { whyNoClaims } from "../../../../src/server/leader/take-over.ts";
 import { Measures, measuredDriver } from "../../../../src/server/shared/measures.ts";
-import { resolveServerOptions } from "../../../../src/server/shared/options.ts";
 
 /** A user's object, whose methods need their `this`. */
 const owner = { behind: [3 as NodeId] };
@@ -43,19 +42,4 @@ test.each([
 test("a server stores no claim while the driver lists a member", () => {
   const driver = measuredDriver({ ...memoryDriver(), ...checks }, new Measures(), realTimers);
   expect(whyNoClaims(driver)).toMatch(/node 3$/);
-});
-
-test.each([
-  ["notReading", "membersWithoutFormat"],
-  ["lacking", "membersWithoutChannel"],
-])("a check named %s is refused instead of ignored", (wrong, right) => {
-  const refusal = new RegExp(`TSO_INVALID_OPTION.*${wrong}.*${right}`);
-  const misnamed = { [wrong]: listBehind };
-  // A wrapper can inherit the right method, and override only the wrong one.
-  for (const each of [bareLog, log].map((base) => ({ ...base, ...misnamed }))) {
-    expect(() => channel(each, "oracle")).toThrow(refusal);
-    expect(() => logDriver({ log: each, machine: new OracleMachine() })).toThrow(refusal);
-  }
-  const driver = { ...memoryDriver(), ...misnamed };
-  expect(() => resolveServerOptions({ driver })).toThrow(refusal);
 });

@@ -1,9 +1,9 @@
 /**
- * Passes a client's metrics to prom-client. The server runs in memory.
+ * Passes a client's metrics to @prometheus-io/client. The server runs in memory.
  *
  *     npx tsx examples/client-metrics.ts
  */
-import { Counter, Gauge, Histogram, register } from "prom-client";
+import { Counter, Gauge, Histogram, register } from "@prometheus-io/client";
 import { memoryDriver } from "tsoracle";
 import { type ClientMetrics, OracleClient } from "tsoracle/client";
 import { OracleServer } from "tsoracle/server";

@@ -4,7 +4,7 @@
  *
  *     npx tsx examples/embedded-operations.ts
  */
-import { Registry } from "prom-client";
+import { Registry } from "@prometheus-io/client";
 import { memoryDriver } from "tsoracle";
 import { OracleClient, OracleError } from "tsoracle/client";
 import { registerMetrics, serveMonitoring } from "tsoracle/monitoring";

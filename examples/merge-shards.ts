@@ -1,23 +1,25 @@
 /**
  * Merges three SQLite shards into one stream in timestamp order, while the leader of a three-process
- * oracle is killed. A second reader skips the shards' locks, and loses events. The program needs
- * the package `libsql`, and `docs/guides/ordering.md` explains it.
+ * oracle is killed. A second reader skips the shards' locks, and loses events. The guide
+ * `docs/guides/ordering.md` explains it.
  *
  *     npx tsx examples/merge-shards.ts
  */
 import { randomInt } from "node:crypto";
+import { DatabaseSync } from "node:sqlite";
 import { setTimeout } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
-import Database from "libsql";
 import { OracleClient } from "tsoracle/client";
 import { startLocalCluster } from "./local-cluster.ts";
 
 interface Reader {
-  readonly shards: readonly Database.Database[];
+  readonly shards: readonly DatabaseSync[];
   /** The timestamps of the events, in the order in which they were delivered. */
   readonly stream: bigint[];
   cursor: bigint;
 }
+
+const SQLITE_BUSY = 5;
 
 const { nodes, directory } = await startLocalCluster();
 const client = OracleClient.connect([...nodes.keys()], { deadlineMs: 60_000 });
@@ -28,10 +30,10 @@ const naive: Reader = { shards: files.map(openShard), stream: [], cursor: 0n };
 const committed: bigint[] = [];
 let isOver = false;
 
-async function write(shard: Database.Database): Promise<void> {
+async function write(shard: DatabaseSync): Promise<void> {
   await lock(shard); // The lock must precede the timestamp.
   const ts = await client.getTs();
-  shard.prepare("INSERT INTO events (ts) VALUES (?)").run([ts]);
+  shard.prepare("INSERT INTO events (ts) VALUES (?)").run(ts);
   await simulateWork(ts);
   shard.exec("COMMIT");
   committed.push(ts);
@@ -55,7 +57,7 @@ async function readNaively(): Promise<void> {
 function deliver(reader: Reader, limit: bigint): void {
   const select = "SELECT ts FROM events WHERE ts >= ? AND ts < ?";
   const events = reader.shards.flatMap(
-    (shard) => shard.prepare(select).all([reader.cursor, limit]) as { ts: bigint }[],
+    (shard) => shard.prepare(select).all(reader.cursor, limit) as { ts: bigint }[],
   );
   reader.stream.push(...events.map(({ ts }) => ts).sort(compareTimestamps));
   reader.cursor = limit;
@@ -85,22 +87,21 @@ console.log(`the reader that waits for the locks delivered ${correct.stream.leng
 console.log(`the naive reader lost ${committed.length - naive.stream.length}`);
 process.exit(isExact ? 0 : 1);
 
-function openShard(file: string): Database.Database {
-  const shard = new Database(file, { timeout: 0 });
-  shard.defaultSafeIntegers(true); // Otherwise, timestamps are read as rounded numbers.
+function openShard(file: string): DatabaseSync {
+  const shard = new DatabaseSync(file, { timeout: 0, readBigInts: true });
   shard.exec("PRAGMA journal_mode = WAL");
   shard.exec("CREATE TABLE IF NOT EXISTS events (ts INTEGER PRIMARY KEY)");
   return shard;
 }
 
 /** Begins a write transaction. SQLite's own wait would block the holder, which shares this thread. */
-async function lock(shard: Database.Database): Promise<void> {
+async function lock(shard: DatabaseSync): Promise<void> {
   for (;;) {
     try {
       shard.exec("BEGIN IMMEDIATE");
       return;
     } catch (error) {
-      if ((error as { code?: string }).code !== "SQLITE_BUSY") throw error;
+      if ((error as { errcode?: number }).errcode !== SQLITE_BUSY) throw error;
       await setTimeout(1);
     }
   }

@@ -1,13 +1,13 @@
 /**
- * Numbers a row of SQLite, in `invoices.db` of the current folder. It needs the package `libsql`
- * and a running server. README.md has the rules for a table's operations.
+ * Numbers a row of SQLite, in `invoices.db` of the current folder. It needs a running server.
+ * README.md has the rules for a table's operations.
  *
  *     npx tsx examples/numbering-sqlite/main.ts
  */
-import Database from "libsql";
+import { DatabaseSync } from "node:sqlite";
 import { type NumberingTable, OracleClient, type StoredRow } from "tsoracle/client";
 
-const db = new Database("invoices.db", { timeout: 5_000 });
+const db = new DatabaseSync("invoices.db", { timeout: 5_000 });
 db.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL;
   CREATE TABLE IF NOT EXISTS invoices (
     id TEXT PRIMARY KEY, key TEXT NOT NULL, number INTEGER,
@@ -15,17 +15,23 @@ db.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL;
   CREATE INDEX IF NOT EXISTS pending ON invoices (createdAt) WHERE number IS NULL`);
 
 // Numbering has a separate connection, which cannot see your uncommitted rows.
-const separate = new Database("invoices.db", { timeout: 5_000 });
-const select = (rest: string, value: unknown) =>
-  separate.prepare(`SELECT * FROM invoices WHERE ${rest}`).all([value]) as StoredRow[];
+const separate = new DatabaseSync("invoices.db", { timeout: 5_000 });
+const select = (rest: string, value: string | number) =>
+  separate.prepare(`SELECT * FROM invoices WHERE ${rest}`).all(value) as unknown as StoredRow[];
 const update = separate.prepare("UPDATE invoices SET number = ? WHERE id = ? AND number IS NULL");
 
 const table: NumberingTable = {
   pending: (limit) => select("number IS NULL ORDER BY createdAt LIMIT ?", limit),
   read: (ids) => select("id IN (SELECT value FROM json_each(?))", JSON.stringify(ids)),
-  store: separate.transaction((rows) => {
-    for (const { id, number } of rows) update.run([number, id]);
-  }).immediate,
+  store(rows) {
+    separate.exec("BEGIN IMMEDIATE");
+    try {
+      for (const { id, number } of rows) update.run(number, id);
+      separate.exec("COMMIT");
+    } finally {
+      if (separate.isTransaction) separate.exec("ROLLBACK");
+    }
+  },
   highest: (key) =>
     select("key = ? AND number >= 0 ORDER BY number DESC LIMIT 1", key)[0]?.number ?? null,
   list: (key) => select("key = ?", key),
@@ -36,8 +42,7 @@ const numbers = client.numbering({ table, first: 1n });
 const sweeper = numbers.sweepEvery(5_000);
 
 const row = { id: crypto.randomUUID(), key: "trial/invoices/shop/2026" };
-const insert = db.prepare("INSERT INTO invoices (id, key) VALUES (?, ?)");
-db.transaction(() => insert.run([row.id, row.key])).immediate();
+db.prepare("INSERT INTO invoices (id, key) VALUES (?, ?)").run(row.id, row.key);
 console.log(`invoice ${await numbers.assign(row)}, ${(await numbers.audit(row.key)).status}`);
 
 await sweeper.stop();

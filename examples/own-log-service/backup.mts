@@ -1,7 +1,7 @@
 /**
  * Saves the oracle and all tables in a new file. It joins as a further node that never leads.
  *
- *     npx tsx backup.mts NEW_FILE
+ *     node backup.mts NEW_FILE
  */
 import { writeFile } from "node:fs/promises";
 import { openHostLog } from "tsoracle";

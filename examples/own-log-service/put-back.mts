@@ -1,7 +1,7 @@
 /**
  * Puts lost invoices back after a recovery, from lines of `ORDER,NUMBER`. It is safe to repeat.
  *
- *     npx tsx put-back.mts FILE
+ *     node put-back.mts FILE
  */
 import { readFile } from "node:fs/promises";
 import { openHostLog } from "tsoracle";

@@ -1,7 +1,7 @@
 /**
  * Recovers from a backup or a snapshot, into the empty storage that settings.mts names.
  *
- *     npx tsx recover.mts FILE NEXT_INVOICE
+ *     node recover.mts FILE NEXT_INVOICE
  */
 import { readFile } from "node:fs/promises";
 import { recoverHostLog } from "tsoracle";

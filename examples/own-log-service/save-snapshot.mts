@@ -1,7 +1,7 @@
 /**
  * Saves the newest snapshot of the storage in settings.mts as the file `newest.snapshot`.
  *
- *     npx tsx save-snapshot.mts
+ *     node save-snapshot.mts
  */
 import { writeFile } from "node:fs/promises";
 import { backend } from "./settings.mts";

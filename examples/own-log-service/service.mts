@@ -1,7 +1,7 @@
 /**
  * One node, which issues invoices over HTTP and publishes them while it leads.
  *
- *     NODE_ID=1 npx tsx service.mts [--init]
+ *     NODE_ID=1 node service.mts [--init]
  */
 import { createServer } from "node:http";
 import { openHostLog } from "tsoracle";

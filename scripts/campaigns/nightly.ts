@@ -4,7 +4,7 @@
  * proxies and generated clients (nginx, HAProxy, Go, a JDK, Maven and Python), the examples on
  * three Kafka brokers (a JDK and Maven) and on the oldest nats-server (Go), package managers,
  * other runtimes, the files in `deploy/`, the site, a stress run on RocksDB with grpc-js, a soak on
- * each engine and transport, a smoke test for Windows (Wine) and property tests. A failed part does
+ * each engine and transport, and property tests. A failed part does
  * not stop the others. Results are stored in `.nightly/<commit>/`, so the same command runs only the
  * parts that have not passed yet. The report is written to `campaigns/`.
  *

@@ -18,7 +18,7 @@ test("client-calls: a refused call takes no number", async () => {
   ]);
 });
 
-test("client-metrics: prom-client counts the timestamps", async () => {
+test("client-metrics: @prometheus-io/client counts the timestamps", async () => {
   expect((await exampleOutput("client-metrics")).split("\n")).toEqual([
     "# HELP tsoracle_client_timestamps_total tsoracle_client_timestamps_total",
     "# TYPE tsoracle_client_timestamps_total counter",

@@ -82,13 +82,11 @@ function run(ledger: string, simulation: string) {
   const modules = join(cwd, "node_modules");
   mkdirSync(modules);
   symlinkSync(ROOT, join(modules, "tsoracle"));
-  for (const name of ["fast-check", "tsx"]) {
-    symlinkSync(join(ROOT, "node_modules", name), join(modules, name));
-  }
+  symlinkSync(join(ROOT, "node_modules/fast-check"), join(modules, "fast-check"));
   writeFileSync(join(cwd, "invoices.mts"), ledger);
   writeFileSync(join(cwd, "test.mts"), simulation);
   const options = { cwd, encoding: "utf8", timeout: 900_000 } as const;
-  return spawnSync(process.execPath, ["--import", "tsx", "test.mts"], options);
+  return spawnSync(process.execPath, ["test.mts"], options);
 }
 
 function findSample(page: string, text: string): string {

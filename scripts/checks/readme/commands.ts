@@ -19,8 +19,8 @@ const readme = readFile("README.md");
 export const CHECKS: ReadonlyMap<string, Check> = new Map<string, Check>([
   ["npm install && npm run demo", checkDemo],
   ["npm test", checkTests],
-  ["npx tsx ledger.mts --init", checkLedger],
-  ["npx tsx ledger.mts", checkLedger],
+  ["node ledger.mts --init", checkLedger],
+  ["node ledger.mts", checkLedger],
   ["npx tsx examples/paxos-piggyback.ts", checkPiggyback],
   ["npx tsx examples/own-log.ts", checkOwnLog],
   ["npm run cluster", (clone, command) => checkServer(clone, command, /--endpoints (\S+)\n/)],

@@ -1,6 +1,6 @@
 /**
- * Multiplexes abort signals that many calls share. Each signal gets one listener, because Node
- * warns about a leak at more than ten.
+ * Multiplexes abort signals that many calls share. Each signal gets one listener, because the time
+ * to add one grows with their number.
  */
 export class Aborts {
   readonly #listeners = new Map<

@@ -51,8 +51,8 @@ export async function isLocked(directory: string): Promise<boolean> {
 async function lockBySocket(directory: string, enqueue?: Enqueue): Promise<DirectoryLock> {
   const { dev, ino } = await stat(directory, { bigint: true });
   const prefix = `\0tsoracle/lock/${dev}/${ino}`;
-  // Some Node versions pad the name to the full address length and others do not. A name that
-  // already has the full length is the same in all versions.
+  // Some runtimes pad the name to the full address length and others do not. A name that already
+  // has the full length is the same in all of them.
   const releaseName = await takeName(directory, prefix.padEnd(SOCKET_NAME_BYTES, "\0"));
   try {
     const inside = await lockInside(directory, enqueue);

@@ -87,7 +87,7 @@ test("machines, errors, schemas and metrics work across two copies of the packag
       import * as own from "tsoracle/app";
       import * as other from "copy/app";
       import { registerMetrics } from "copy/monitoring";
-      import { Registry } from ${JSON.stringify(import.meta.resolve("prom-client"))};
+      import { Registry } from ${JSON.stringify(import.meta.resolve("@prometheus-io/client"))};
       const never = { "~standard": { validate: () => ({ issues: [{ message: "no" }] }) } };
       const state = { rows: other.table() };
       const commands = {

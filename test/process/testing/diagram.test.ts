@@ -8,7 +8,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { serialize } from "node:v8";
-import { PNG } from "pngjs";
+import { PNG, type PNGWithMetadata } from "pngjs";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { slot } from "../../../src/lib/base/ids.ts";
 import { drawSettings } from "../../../src/testing/cluster/settings.ts";
@@ -429,13 +429,19 @@ type Colour = readonly number[];
 /** The tolerance in each channel: a line that lies between two pixels is paler in both. */
 const COLOUR_TOLERANCE = 40;
 
-function colourAt({ data, width }: PNG, x: number, y: number): Colour {
+function colourAt({ data, width }: PNGWithMetadata, x: number, y: number): Colour {
   const offset = (Math.round(y) * width + Math.round(x)) * 4;
   const [red = 0, green = 0, blue = 0] = data.subarray(offset, offset + 3);
   return [red, green, blue];
 }
 
-function hasColour(picture: PNG, colour: Colour, x: number, y: number, within: number): boolean {
+function hasColour(
+  picture: PNGWithMetadata,
+  colour: Colour,
+  x: number,
+  y: number,
+  within: number,
+): boolean {
   const isNear = (channel: number, i: number) =>
     Math.abs(channel - (colour[i] ?? 0)) <= COLOUR_TOLERANCE;
   for (let dy = -within; dy <= within; dy++) {

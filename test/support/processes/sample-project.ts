@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { build } from "rolldown";
 import { runInProcess } from "../in-process.ts";
 import { findSamples, ROOT, readFile } from "../manual.ts";
 import { until } from "../until.ts";
@@ -26,7 +25,7 @@ export class SampleProject {
     const modules = join(this.directory, "node_modules");
     mkdirSync(modules);
     symlinkSync(ROOT, join(modules, "tsoracle"));
-    for (const name of ["zod", "@nats-io", "tsx"]) {
+    for (const name of ["zod", "@nats-io"]) {
       symlinkSync(join(ROOT, "node_modules", name), join(modules, name));
     }
   }
@@ -45,18 +44,9 @@ export class SampleProject {
   }
 
   async start(source: string, args: readonly string[] = [], env = {}): Promise<Running> {
-    const file = `program-${++this.#programs}`;
-    this.write(`${file}.mts`, await this.localize(source));
-    // Compiling here saves the second that tsx would add to each start.
-    await build({
-      cwd: this.directory,
-      input: `./${file}.mts`,
-      external: /^(tsoracle|zod|@nats-io)\b/,
-      platform: "node",
-      transform: { target: "node20" },
-      output: { file: `${file}.mjs` },
-    });
-    return this.#processes.start([`${file}.mjs`, ...args], {
+    const file = `program-${++this.#programs}.mts`;
+    this.write(file, await this.localize(source));
+    return this.#processes.start([file, ...args], {
       program: process.execPath,
       cwd: this.directory,
       env: { FORCE_COLOR: "0", ...env },

@@ -35,9 +35,14 @@ async function startOracles(): Promise<readonly ServingWorld[]> {
       confirm: (epoch, options) => driver.confirm(epoch, options),
       view: () => driver.view(),
       close: () => driver.close(),
+      [Symbol.asyncDispose]: () => driver.close(),
     } satisfies ConsensusDriver;
     served.push(
-      runServing({ on: on as MemoryDriver, windowAheadMs: 3_000, failoverAdvanceMs: 3_000 }),
+      runServing({
+        on: on as ConsensusDriver as MemoryDriver,
+        windowAheadMs: 3_000,
+        failoverAdvanceMs: 3_000,
+      }),
     );
   }
   return served;

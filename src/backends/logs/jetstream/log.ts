@@ -1,4 +1,5 @@
 /** The operations of a log on a JetStream stream. An entry's position is its sequence number. */
+import { addDispose } from "../../../lib/base/disposable.ts";
 import type { LogBackend } from "../../host-log/options.ts";
 import { openConnection } from "./connection.ts";
 import { type JetStreamLogOptions, resolveOptions } from "./options.ts";
@@ -22,7 +23,7 @@ import { isUnansweredByStream, repeatUntilAnswered } from "./unanswered.ts";
  */
 export async function createJetStreamLog(
   options: JetStreamLogOptions,
-): Promise<LogBackend & { close(): Promise<void> }> {
+): Promise<LogBackend & AsyncDisposable & { close(): Promise<void> }> {
   const resolved = resolveOptions(options);
   const { stream, subject, deletesEntries } = resolved;
   const connection = await openConnection(resolved);
@@ -42,7 +43,7 @@ export async function createJetStreamLog(
     if (deletesEntries && before > 1) await streams.purge(stream, { seq: before });
     await bucket.trim(before);
   };
-  return {
+  return addDispose<LogBackend & { close(): Promise<void> }>({
     isConsecutive: true,
     location: `the snapshot bucket ${resolved.snapshots} of the stream ${stream}`,
     append: async (bytes) => (await authentication.run(() => client.publish(subject, bytes))).seq,
@@ -51,5 +52,5 @@ export async function createJetStreamLog(
     loadSnapshot: () => useBucket(() => bucket.load()),
     trim: (before) => authentication.run(() => trim(before)),
     close: () => connection.nats.close(),
-  };
+  });
 }

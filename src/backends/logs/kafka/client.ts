@@ -56,7 +56,6 @@ interface Request<Fields extends unknown[], Response> {
 export interface Client {
   readonly clientSoftwareName: string;
   readonly clientSoftwareVersion: string;
-  readonly compressionsAlgorithms: { readonly zstd: { readonly available?: boolean } };
   readonly Connection: new (clientId: string, options: object) => Connection;
   parseBroker(broker: string | Address): Address;
   findErrorBy(error: unknown, property: string, value: unknown): unknown;
@@ -104,24 +103,18 @@ export async function importClient(): Promise<Client> {
   try {
     client = await import("@platformatic/kafka");
   } catch (cause) {
-    const failure = `it could not be loaded on Node ${process.versions.node}`;
-    throw invalidOption(`${NEEDS}, but ${failure}: ${INSTALL}`, { cause });
+    throw invalidOption(`${NEEDS}, but it could not be loaded: ${INSTALL}`, { cause });
   }
   checkClient(client);
   return client;
 }
 
 /** Refuses a client that would work until another writer sends a compressed message. */
-export function checkClient(
-  client: Pick<Client, "clientSoftwareVersion" | "compressionsAlgorithms">,
-): void {
+export function checkClient(client: Pick<Client, "clientSoftwareVersion">): void {
   const version = String(client.clientSoftwareVersion);
   const [major = 0, minor = 0] = version.split(".").map(Number);
   const isSupported = major > 2 || (major === 2 && minor >= 15);
   if (!isSupported) throw invalidOption(`${NEEDS}, but ${version} is installed: ${INSTALL}`);
-  if (!client.compressionsAlgorithms.zstd.available) {
-    throw invalidOption(`${NEEDS}, but Node ${process.versions.node} cannot read Zstandard`);
-  }
 }
 
 /** Includes the nested errors, because the client's own message omits the broker's reason. */

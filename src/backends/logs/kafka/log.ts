@@ -1,5 +1,7 @@
 /** A Kafka topic with one partition as the log. An entry's position is its offset plus 1. */
+
 import { resolve } from "node:path";
+import { addDispose } from "../../../lib/base/disposable.ts";
 import { nodeDisk } from "../../../lib/disk/node-disk.ts";
 import { realTimers } from "../../../lib/platform/timers.ts";
 import type { LogBackend } from "../../host-log/options.ts";
@@ -26,7 +28,7 @@ const ALL_REPLICAS = -1;
  */
 export async function createKafkaLog(
   options: KafkaLogOptions,
-): Promise<LogBackend & { close(): Promise<void> }> {
+): Promise<LogBackend & AsyncDisposable & { close(): Promise<void> }> {
   checkOptions(options);
   const { topic, snapshots, deletesEntries } = options;
   const storage =
@@ -35,7 +37,7 @@ export async function createKafkaLog(
   await checkTopic(brokers, topic, options.acceptSettings);
   const partition = new Partition(brokers, topic);
   const name = typeof snapshots === "string" ? `directory ${resolve(snapshots)}` : "storage";
-  return {
+  return addDispose<LogBackend & { close(): Promise<void> }>({
     location: `the snapshot ${name} of the topic ${topic}`,
     append: (bytes) => append(partition, bytes),
     read: (from, signal) => readPartition(partition, from, signal),
@@ -47,7 +49,7 @@ export async function createKafkaLog(
       if (deletesEntries && before > 1) await deleteEntries(partition, before);
     },
     close: async () => brokers.close(),
-  };
+  });
 }
 
 export function append(partition: Partition, bytes: Uint8Array): Promise<number> {

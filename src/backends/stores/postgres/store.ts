@@ -29,7 +29,7 @@ const CLOSE_MS = 2_000;
 const BATCH_BYTES = 256 * 1024;
 
 /** A `FencedStore` backed by PostgreSQL. Pass it to `storeDriver`. */
-export interface PostgresStore extends FencedStore {
+export interface PostgresStore extends FencedStore, AsyncDisposable {
   /**
    * Verifies the credentials and the database's settings, and that the data exists. With `create`,
    * it creates missing tables instead. This call is optional. It does not fail if the database is
@@ -142,6 +142,10 @@ class StoreOnPostgres implements PostgresStore {
     this.#monitor.close();
     await Promise.race([this.resign(), delay(CLOSE_MS, undefined, { ref: false })]);
     this.#connections.close();
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
   }
 
   #chainOf(epoch: Epoch): PostgresChain | undefined {

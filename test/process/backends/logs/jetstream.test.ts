@@ -121,6 +121,15 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
     await expectStoredLog(await open({ stream: "released", deletesEntries: true }));
   });
 
+  test("await using closes the backend", async () => {
+    const backend = await create();
+    {
+      await using open = backend;
+      await open.append(ENTRY);
+    }
+    await expect(backend.append(ENTRY)).rejects.toThrow();
+  });
+
   test("a trim keeps only the chunks of the newest snapshot, even if an older one came last", async () => {
     const backend = await create({});
     const bytes = randomBytes(256 * 1024 + 1);

@@ -5,7 +5,7 @@ import { request } from "node:https";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { Registry } from "prom-client";
+import { Registry } from "@prometheus-io/client";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { etcdStore } from "../../../../src/backends/stores/etcd/index.ts";
 import { readTls } from "../../../../src/cli/options/tls.ts";

@@ -1,7 +1,7 @@
 /** The SQLite example, alone and in processes that share its file. */
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import Database from "libsql";
+import { DatabaseSync } from "node:sqlite";
 import { expect, onTestFinished, test } from "vitest";
 import { ROOT, readFile, readShownOutput } from "../../../support/manual.ts";
 import { addressOf, serve } from "../../../support/oracle/served.ts";
@@ -21,13 +21,9 @@ async function createProject() {
   const cwd = processes.directory();
   mkdirSync(join(cwd, "node_modules"));
   symlinkSync(ROOT, join(cwd, "node_modules/tsoracle"));
-  for (const name of ["libsql", "tsx"]) {
-    symlinkSync(join(ROOT, "node_modules", name), join(cwd, "node_modules", name));
-  }
   const example = readFile("examples/numbering-sqlite/main.ts");
   const source = edit(example, /127\.0\.0\.1:50551/, addressOf(served.server));
-  const run = () =>
-    processes.start(["--import", "tsx", "invoices.mts"], { program: process.execPath, cwd });
+  const run = () => processes.start(["invoices.mts"], { program: process.execPath, cwd });
   return { cwd, source, run };
 }
 
@@ -62,7 +58,7 @@ test("two processes of the SQLite example store and number every row", async () 
     expect(code, stderr).toBe(0);
   }
 
-  const db = new Database(join(cwd, "invoices.db"));
+  const db = new DatabaseSync(join(cwd, "invoices.db"));
   const stored = db.prepare("SELECT number FROM invoices ORDER BY number").all();
   db.close();
   expect(stored).toEqual(Array.from({ length: 2 * ROWS }, (_, index) => ({ number: index + 1 })));

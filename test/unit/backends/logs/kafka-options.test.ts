@@ -24,11 +24,9 @@ test.each([
 });
 
 test("only a client that reads every codec is accepted", () => {
-  const check = (clientSoftwareVersion: string, available: boolean) => () =>
-    checkClient({ clientSoftwareVersion, compressionsAlgorithms: { zstd: { available } } });
-  for (const version of ["1.35.0", "2.9.0"]) expect(check(version, true)).toThrow(version);
-  for (const version of ["2.15.0", "2.100.1"]) expect(check(version, true)).not.toThrow();
-  expect(check("2.15.0", false)).toThrow(process.versions.node);
+  const check = (clientSoftwareVersion: string) => () => checkClient({ clientSoftwareVersion });
+  for (const version of ["1.35.0", "2.9.0"]) expect(check(version)).toThrow(version);
+  for (const version of ["2.15.0", "2.100.1"]) expect(check(version)).not.toThrow();
 });
 
 test("a failure names each nested reason once", () => {

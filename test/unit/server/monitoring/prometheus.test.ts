@@ -1,5 +1,7 @@
 /** The metrics in a registry of the host, with its own metrics and other servers. */
-import { collectDefaultMetrics, Gauge, type OpenMetricsContentType, Registry } from "prom-client";
+import * as current from "@prometheus-io/client";
+import { Gauge, type OpenMetricsContentType, Registry } from "@prometheus-io/client";
+import * as deprecated from "prom-client";
 import { afterEach, expect, test } from "vitest";
 import { memoryDriver } from "../../../../src/oracle/drivers/memory.ts";
 import { OracleServer } from "../../../../src/server/index.ts";
@@ -62,18 +64,40 @@ test("two servers share a registry if their labels differ", async () => {
   ]);
 });
 
-test("the host's own metrics stay, and those of the process are not doubled", async () => {
-  const registry = new Registry();
-  collectDefaultMetrics({ register: registry });
-  new Gauge({ name: "app_orders", help: "Orders.", registers: [registry] }).set(3);
-  const names = registry.getMetricsAsArray().map(({ name }) => name);
-  const remove = register({ server: await started(), registry });
-  expect(await linesOf(registry, "process_open_fds")).toHaveLength(1);
-  expect(await linesOf(registry, "app_orders")).toEqual(["app_orders 3"]);
-  expect(await linesOf(registry, "tsoracle_serving")).toHaveLength(1);
-  registry.resetMetrics(); // what it cannot reset must not fail it
-  remove();
-  expect(registry.getMetricsAsArray().map(({ name }) => name)).toEqual(names);
+test.each([
+  ["@prometheus-io/client", current],
+  ["prom-client", deprecated as unknown as typeof current],
+])(
+  "with %s, the host's metrics stay, and those of the process are not doubled",
+  async (_, library) => {
+    const { collectDefaultMetrics, Gauge, Registry } = library;
+    const registry = new Registry();
+    collectDefaultMetrics({ register: registry });
+    new Gauge({ name: "app_orders", help: "Orders.", registers: [registry] }).set(3);
+    const names = registry.getMetricsAsArray().map(({ name }) => name);
+    const remove = register({ server: await started(), registry });
+    expect(await linesOf(registry, "process_open_fds")).toHaveLength(1);
+    expect(await linesOf(registry, "app_orders")).toEqual(["app_orders 3"]);
+    expect(await linesOf(registry, "tsoracle_serving")).toHaveLength(1);
+    registry.resetMetrics(); // what it cannot reset must not fail it
+    remove();
+    expect(registry.getMetricsAsArray().map(({ name }) => name)).toEqual(names);
+  },
+);
+
+test("the registries of both packages have the same names, types and labels", async () => {
+  const server = await started();
+  await expect.poll(() => server.serving.state.type).toBe("serving");
+  const shapes = [];
+  for (const registry of [new Registry(), new deprecated.Registry()]) {
+    register({ server, registry });
+    // Only the values, including those of labels, can change between the two readings.
+    shapes.push(
+      new Set((await registry.metrics()).replace(/="[^"]*"| \S+$(?<!^#.*)/gm, "").split("\n")),
+    );
+  }
+  expect(shapes[0]).toContain("tsoracle_serving");
+  expect(shapes[1]).toEqual(shapes[0]);
 });
 
 test("a registry may write OpenMetrics", async () => {
@@ -91,7 +115,7 @@ test("an invalid registration is refused with the reason", async () => {
   expect(() => register({ server, registry, labels: { method: "a" } })).toThrow(/labels\.method/);
   expect(() => register({ server, registry, labels: { "a-b": "a" } })).toThrow(/labels\.a-b/);
   // @ts-expect-error a host without types
-  expect(() => register({ server })).toThrow(/registry .*a Registry of prom-client/);
+  expect(() => register({ server })).toThrow(/TSO_INVALID_OPTION.*\bregistry\b/);
   new Gauge({ name: "tsoracle_serving", help: "Another.", registers: [registry] });
   expect(() => register({ server, registry })).toThrow(/another metric named tsoracle_serv/);
   expect(registry.getMetricsAsArray()).toHaveLength(1);

@@ -1,2 +1,0 @@
-// @ts-ignore: TypeScript before 5.8 does not know that Node can require ES modules
-export * from "../dist/index.js";

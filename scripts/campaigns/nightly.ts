@@ -33,7 +33,7 @@ import { availableParallelism, cpus } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { countMarks, type Mark } from "../../src/lib/base/marks.ts";
+import { countMarks, type Mark } from "../../src/paxos/core/marks.ts";
 import { listScenarios, runScenario } from "../../test/support/data-driven.ts";
 import { PaxosWorld } from "../../test/support/paxos/paxos-world.ts";
 import { campaignPage, missingMarks } from "./nightly/report.ts";

@@ -10,7 +10,7 @@
  *     --changes       explores only the scopes with membership changes
  */
 import { parseArgs } from "node:util";
-import { countMarks } from "../../src/lib/base/marks.ts";
+import { countMarks } from "../../src/paxos/core/marks.ts";
 import { explore } from "../../test/support/scopes/explore.ts";
 import {
   explorationText,

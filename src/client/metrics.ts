@@ -2,7 +2,7 @@ import { types } from "node:util";
 import { messageOf } from "../lib/base/errors.ts";
 import type { LogFields, Logger } from "../lib/base/logger.ts";
 import { runDetached } from "../lib/platform/context.ts";
-import { nextTick } from "../lib/platform/timers.ts";
+import { nextTick } from "../lib/platform/schedulers.ts";
 
 /** The reason for a retry. It is the `reason` label of `tsoracle_client_retries_total`. */
 export type RetryReason =

@@ -727,7 +727,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/lib/platform/context.ts",
-        find: "STORE_SYMBOLS.includes(symbol.description)",
+        find: "symbol.description === STORE_SYMBOL",
         replace: "false",
       },
     ],

@@ -6,7 +6,7 @@
  *     tsx scripts/campaigns/nightly/chunk.ts PROFILE FROM COUNT OUTPUT
  */
 import { inspect } from "node:util";
-import { countMarks } from "../../../src/lib/base/marks.ts";
+import { countMarks } from "../../../src/paxos/core/marks.ts";
 import { SimulationFailure } from "../../../src/testing/cluster/failure.ts";
 import type { Profile } from "../../../src/testing/cluster/settings.ts";
 import { figuresOf, type RunFigures, runCluster } from "../sim/cluster-run.ts";

@@ -1,5 +1,5 @@
 /** Renders the campaign report as Markdown. */
-import { MARKS, type Mark } from "../../../src/lib/base/marks.ts";
+import { MARKS, type Mark } from "../../../src/paxos/core/marks.ts";
 import type { Profile } from "../../../src/testing/cluster/settings.ts";
 import { BUSY_RUN, type Figure, REPEAT_EVERY, valuesOf } from "../sim/cluster-run.ts";
 import { quantile } from "../sim/distribution.ts";
@@ -120,7 +120,7 @@ function markTable({ chunks, scenarioMarks }: Campaign): string[] {
   return [
     "## Marks",
     "",
-    "How often each mark was reached; `src/lib/base/marks.ts` explains them.",
+    "How often each mark was reached; `src/paxos/core/marks.ts` explains them.",
     "",
     `| mark | ${profiles.join(" | ")} | scenarios |`,
     `|---|${profiles.map(() => "---|").join("")}---|`,

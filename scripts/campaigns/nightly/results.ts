@@ -11,8 +11,8 @@ import {
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
-import type { Mark } from "../../../src/lib/base/marks.ts";
 import { DAY_MS } from "../../../src/lib/platform/format.ts";
+import type { Mark } from "../../../src/paxos/core/marks.ts";
 import type { Profile } from "../../../src/testing/cluster/settings.ts";
 import type { RunFigures } from "../sim/cluster-run.ts";
 

@@ -2,12 +2,8 @@
 
 import { invalidOption } from "../../lib/base/errors.ts";
 import { shareRegistry } from "../../lib/platform/shared-registry.ts";
-import {
-  type InputSchema,
-  isSynchronous,
-  type QueryContext,
-  type Transaction,
-} from "../../machine/definition.ts";
+import { isSynchronous } from "../../machine/definition.ts";
+import type { InputSchema, QueryContext, Transaction } from "../../machine/types.ts";
 
 /** The schemas of the functions that `command` and `query` have returned. */
 export const ownSchemas = shareRegistry("ownSchemas", new WeakMap<object, InputSchema>());

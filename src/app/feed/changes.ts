@@ -3,7 +3,7 @@ import { inspect } from "node:util";
 import { CALL_OPTIONS, type CallLimits, type CallOptions } from "../../client/limits.ts";
 import { OracleError } from "../../lib/base/errors.ts";
 import { refuseUnknownCallOptions } from "../../lib/base/known-options.ts";
-import type { Definition, StateDeclaration, TableDeclaration } from "../../machine/definition.ts";
+import type { Definition } from "../../machine/definition.ts";
 import {
   formatCursor,
   itemCodec,
@@ -14,6 +14,7 @@ import {
 } from "../../machine/feed.ts";
 import { decodeRow } from "../../machine/tables/indexes.ts";
 import { decodeWrites } from "../../machine/tables/writes.ts";
+import type { StateDeclaration, TableDeclaration } from "../../machine/types.ts";
 import { type Timestamp, timestamp } from "../../oracle/rules/timestamp.ts";
 import type { Reads } from "../calls/reads.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";

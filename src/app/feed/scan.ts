@@ -1,12 +1,12 @@
 /** Iterates over copy-on-write clones of a machine's tables. */
 import { OracleError } from "../../lib/base/errors.ts";
-import type { StateDeclaration, TableDeclaration } from "../../machine/definition.ts";
 import { findVisibleHead, formatCursor } from "../../machine/feed.ts";
 import { decodeRow } from "../../machine/tables/indexes.ts";
 import { type Key, toKey } from "../../machine/tables/keys.ts";
 import { resolveTableRange, scanRows } from "../../machine/tables/ranges.ts";
 import { Rows } from "../../machine/tables/rows.ts";
 import type { Range } from "../../machine/tables/table.ts";
+import type { StateDeclaration, TableDeclaration } from "../../machine/types.ts";
 import type { Pace } from "../calls/reads.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 

@@ -14,7 +14,7 @@ import type { Endpoint } from "../../lib/net/endpoint.ts";
 import type { DialStep } from "../../lib/net/overdue.ts";
 import { type ClientSecurity, type ClientTls, clientSecurity } from "../../lib/net/tls.ts";
 import { runDetached } from "../../lib/platform/context.ts";
-import { soon } from "../../lib/platform/timers.ts";
+import { soon } from "../../lib/platform/schedulers.ts";
 import type { ResolvedOptions } from "../options.ts";
 import { findCallFailure } from "./call-failure.ts";
 import { findLeaderHint } from "./leader-hint.ts";

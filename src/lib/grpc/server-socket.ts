@@ -4,7 +4,7 @@
  */
 import type { Socket } from "node:net";
 import { ErrorCode } from "../http2/codes.ts";
-import { microtask, nextTick, soon } from "../platform/timers.ts";
+import { microtask, nextTick, soon } from "../platform/schedulers.ts";
 import { ServerConnection, type ServerConnectionOptions } from "./core/server-connection.ts";
 import { readRemote } from "./remote.ts";
 

@@ -4,7 +4,7 @@
  */
 import { isIP, Socket } from "node:net";
 import { isError, messageOf } from "../base/errors.ts";
-import { nextTick } from "../platform/timers.ts";
+import { nextTick } from "../platform/schedulers.ts";
 
 export type TcpResult =
   | { readonly type: "connected"; readonly socket: Socket }

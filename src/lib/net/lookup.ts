@@ -5,7 +5,7 @@
 import dns from "node:dns";
 import { isIP } from "node:net";
 import { isError, messageOf } from "../base/errors.ts";
-import { nextTick } from "../platform/timers.ts";
+import { nextTick } from "../platform/schedulers.ts";
 
 export type LookupResult =
   | { readonly type: "found"; readonly addresses: readonly string[] }

@@ -1,5 +1,5 @@
 /** Clock and timer interfaces, which simulations also implement, and their real implementation. */
-import nodeTimers, { setImmediate } from "node:timers";
+import { cancelTimer, soon } from "./schedulers.ts";
 
 /** The clock and timers of a log node, either real or simulated. */
 export interface PeerTimers {
@@ -39,51 +39,6 @@ export interface ClientTimers extends Pick<PeerTimers, "now" | "after" | "soon">
 }
 
 export type Timers = PeerTimers & ServerTimers & ClientTimers;
-
-type Schedule = (run: () => void) => void;
-
-/** Like `setImmediate`, but unaffected by a test runner's fake timers. */
-export const soon = captureScheduler(setImmediate, () => nodeTimers.setImmediate);
-
-/** Like `process.nextTick`, but unaffected by a test runner's fake timers. */
-export const nextTick = captureScheduler(process.nextTick, () => process.nextTick);
-
-/** Like `queueMicrotask`, but unaffected by a test runner's fake timers. */
-export const microtask = captureScheduler(queueMicrotask, () => queueMicrotask);
-
-/**
- * A queue schedules its flush only once, so a callback that fake timers discard would block it even
- * after they are removed. If the function has been replaced since the import, either version may be
- * the fake. Both then get the callback, and the first to fire runs it.
- */
-function captureScheduler(imported: Schedule, getCurrent: () => Schedule): Schedule {
-  return (run) => {
-    const current = getCurrent();
-    if (current === imported) {
-      imported(run);
-      return;
-    }
-    let hasRun = false;
-    const runOnce = (): void => {
-      if (hasRun) return;
-      hasRun = true;
-      run();
-    };
-    imported(runOnce);
-    current(runOnce);
-  };
-}
-
-const importedClearTimeout = clearTimeout;
-
-/**
- * A fake `clear` ignores a real timer that was set before the fake was installed. That timer would
- * still fire, or keep the test's process alive.
- */
-function cancelTimer(timer: NodeJS.Timeout | undefined, clear: typeof clearTimeout): void {
-  clear(timer);
-  if (clear !== importedClearTimeout) importedClearTimeout(timer);
-}
 
 /** Clocks and timeouts are looked up at each use, so that tests can fake them. */
 export const realTimers: Timers = {

@@ -3,9 +3,9 @@
  * name of a user's command can contain `#`.
  */
 
-import type { Transaction } from "../definition.ts";
 import { SESSION_COMMAND } from "../sessions/client-draft.ts";
 import type { Scope } from "../tables/scope.ts";
+import type { Transaction } from "../types.ts";
 import { CURSOR_COMMAND, runCursorCommand } from "./cursors.ts";
 import { CORRECT_COMMAND, REVERT_COMMAND, type RepairContext, runRepairCommand } from "./repair.ts";
 

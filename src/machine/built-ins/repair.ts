@@ -11,7 +11,7 @@ import {
 } from "../../lib/base/encoding/shape.ts";
 import { OracleError } from "../../lib/base/errors.ts";
 import { type Attribution, cursorShape } from "../attribution.ts";
-import type { Definition, Transaction } from "../definition.ts";
+import type { Definition } from "../definition.ts";
 import { encodeValue } from "../encoding/values.ts";
 import {
   type CommandItem,
@@ -26,6 +26,7 @@ import { decodeKey, identifyRow } from "../tables/keys.ts";
 import { toRowBytes, toStoredRow } from "../tables/rows.ts";
 import type { Scope } from "../tables/scope.ts";
 import type { Write } from "../tables/writes.ts";
+import type { Transaction } from "../types.ts";
 
 /** A write that applies only to the expected row. */
 export interface Replacement extends Write {

@@ -3,7 +3,7 @@
  * may vote after a start (I4).
  */
 import type { NodeId } from "../../lib/base/ids.ts";
-import { mark } from "../../lib/base/marks.ts";
+import { mark } from "./marks.ts";
 import { compareBallots, maxBallot } from "./model/ballot.ts";
 import type { Input } from "./model/effects.ts";
 import type { DiskClaims, ProtocolMessage } from "./model/messages.ts";

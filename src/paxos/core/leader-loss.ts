@@ -4,8 +4,8 @@
  * follower polls its peers, and campaigns without the delay of E4. This affects only timing.
  */
 import type { NodeId } from "../../lib/base/ids.ts";
-import { mark } from "../../lib/base/marks.ts";
 import { isConnected } from "./heartbeat.ts";
+import { mark } from "./marks.ts";
 import { awaitsPauseOf } from "./pause.ts";
 import type { Follower } from "./role-state.ts";
 import type { LeaderLoss, ReplicaState } from "./state.ts";

@@ -4,7 +4,7 @@
  * replies confirm it, and any later ordinary heartbeat ends it. It affects only timing.
  */
 import type { NodeId } from "../../lib/base/ids.ts";
-import { mark } from "../../lib/base/marks.ts";
+import { mark } from "./marks.ts";
 import { compareBallots, sameBallot } from "./model/ballot.ts";
 import type { Input, RequestNumber } from "./model/effects.ts";
 import type { HeartbeatMessage, PauseMessage } from "./model/messages.ts";

@@ -6,7 +6,6 @@
  */
 import { minSlot, type NodeId, type Slot } from "../../lib/base/ids.ts";
 import { unreachable } from "../../lib/base/invariant.ts";
-import { mark } from "../../lib/base/marks.ts";
 import type { Prng } from "../../lib/base/prng.ts";
 import { onAccept, onDecide, onPrepare, onSync } from "./acceptor.ts";
 import { onOwnPromiseDurable, onPromise, onRecoveryFetched, onReject } from "./candidate.ts";
@@ -37,6 +36,7 @@ import {
   onSyncRequest,
 } from "./leader.ts";
 import { noteMessageFrom } from "./leader-loss.ts";
+import { mark } from "./marks.ts";
 import { onConfigure } from "./membership.ts";
 import type { Ballot } from "./model/ballot.ts";
 import type { Effects, Input, OriginRun, Recovered } from "./model/effects.ts";

@@ -3,9 +3,9 @@
  * A message is sent again only if it is known to be lost (A6). Only entries in memory are sent.
  */
 import { maxSlot, minSlot, type NodeId, type Slot, slot } from "../../lib/base/ids.ts";
-import { mark } from "../../lib/base/marks.ts";
 import { logState } from "./durable-replies.ts";
 import { ENTRY_BYTES } from "./log.ts";
+import { mark } from "./marks.ts";
 import { BALLOT_ZERO, compareBallots, sameBallot } from "./model/ballot.ts";
 import type { Entry } from "./model/entry.ts";
 import type { LogState } from "./model/messages.ts";

@@ -6,7 +6,7 @@
 import { computeBackoff } from "../../lib/base/backoff.ts";
 import type { Pieces } from "../../lib/base/encoding/pieces.ts";
 import { OverdueAttempt } from "../../lib/net/overdue.ts";
-import { microtask } from "../../lib/platform/timers.ts";
+import { microtask } from "../../lib/platform/schedulers.ts";
 import {
   type DialContext,
   type DialledEnd,

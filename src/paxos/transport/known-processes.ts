@@ -3,7 +3,7 @@
  * started last (rule I2).
  */
 import type { NodeId } from "../../lib/base/ids.ts";
-import { mark } from "../../lib/base/marks.ts";
+import { mark } from "../core/marks.ts";
 
 /** The identity of a process. */
 export interface ProcessIdentity {

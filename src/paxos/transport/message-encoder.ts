@@ -1,6 +1,6 @@
 import { crc32 } from "node:zlib";
 import { lengthOf, type Pieces, sliceOf } from "../../lib/base/encoding/pieces.ts";
-import { microtask } from "../../lib/platform/timers.ts";
+import { microtask } from "../../lib/platform/schedulers.ts";
 import { sameBallot } from "../core/model/ballot.ts";
 import { messageCodec } from "../core/model/message-codec.ts";
 import type { PaxosMessage } from "../core/model/messages.ts";

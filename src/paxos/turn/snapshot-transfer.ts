@@ -6,7 +6,7 @@
  */
 import { crc32 } from "node:zlib";
 import type { NodeId, Slot } from "../../lib/base/ids.ts";
-import { mark } from "../../lib/base/marks.ts";
+import { mark } from "../core/marks.ts";
 import type { SnapshotToPull } from "../core/model/effects.ts";
 import type {
   Outgoing,

@@ -5,7 +5,7 @@
  * the event loop and delay heartbeats.
  */
 import { InvariantViolation } from "../../lib/base/invariant.ts";
-import { mark } from "../../lib/base/marks.ts";
+import { mark } from "../core/marks.ts";
 import { mergeBatches, type PersistBatch } from "../core/model/image.ts";
 
 export class WriteQueue {

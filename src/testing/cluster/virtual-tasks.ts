@@ -4,7 +4,7 @@
  * next event of the simulation. Therefore the same seed gives the same run.
  */
 import { isError, messageOf } from "../../lib/base/errors.ts";
-import { soon } from "../../lib/platform/timers.ts";
+import { soon } from "../../lib/platform/schedulers.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Run, RunReport } from "./run.ts";
 import type { ClusterUsers } from "./users.ts";

@@ -1,5 +1,6 @@
 import { AsyncResource } from "node:async_hooks";
-import { type PeerTimers, soon, type Timers, waitWith } from "../../lib/platform/timers.ts";
+import { soon } from "../../lib/platform/schedulers.ts";
+import { type PeerTimers, type Timers, waitWith } from "../../lib/platform/timers.ts";
 
 interface Timer {
   readonly at: number;

@@ -8,7 +8,7 @@ import { afterAll, expect, test } from "vitest";
 import { Results } from "../../../scripts/campaigns/nightly/results.ts";
 import { runNode } from "../../../scripts/campaigns/nightly/run-node.ts";
 import { selectProfiles } from "../../../scripts/campaigns/sim/options.ts";
-import { MARKS } from "../../../src/lib/base/marks.ts";
+import { MARKS } from "../../../src/paxos/core/marks.ts";
 import { isNightly } from "../../support/seeds.ts";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));

@@ -5,7 +5,7 @@ import { silentLogger } from "../../../src/lib/base/logger.ts";
 import { createPrng, type Prng } from "../../../src/lib/base/prng.ts";
 import type { DirectoryLock } from "../../../src/lib/disk/disk.ts";
 import { DAY_MS } from "../../../src/lib/platform/format.ts";
-import type { Machine } from "../../../src/machine/definition.ts";
+import type { Machine } from "../../../src/machine/types.ts";
 import { TestCluster } from "../../../src/testing/app/test-cluster.ts";
 import { extendTimers } from "../../../src/testing/failover/idle-timers.ts";
 import { DIRECTORY, SEGMENT_BYTES } from "../../../src/testing/failover/node.ts";

@@ -13,7 +13,8 @@ import type { Field } from "../../../lib/grpc/core/service.ts";
 import { createChannel, resolveRoute } from "../../../lib/grpc/create-channel.ts";
 import { type MethodCodec, methodCodecs } from "../../../lib/grpc/method-codec.ts";
 import type { ClientSecurity } from "../../../lib/net/tls.ts";
-import { microtask, within } from "../../../lib/platform/timers.ts";
+import { microtask } from "../../../lib/platform/schedulers.ts";
+import { within } from "../../../lib/platform/timers.ts";
 import { EtcdError } from "./failures.ts";
 import { fetchVersion, type Version } from "./versions.ts";
 

@@ -3,7 +3,7 @@
  * promoted, after a point-in-time recovery, and when a dump is restored. Any of these may have lost
  * commits, so a server may take over only in the home in which the state was last written.
  */
-import { SERVER_PARTS, WITHHELD } from "../../../lib/platform/pg-server.ts";
+import { SERVER_PARTS, WITHHELD } from "../../pg/server.ts";
 import { PostgresError } from "./failures.ts";
 import { quote } from "./literals.ts";
 

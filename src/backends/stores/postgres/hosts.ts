@@ -1,5 +1,5 @@
 /** Decides whether a host that has accepted a connection may be used. */
-import { SERVER_PARTS } from "../../../lib/platform/pg-server.ts";
+import { SERVER_PARTS } from "../../pg/server.ts";
 import type { StoreConnection } from "./connection.ts";
 import { SUBSCRIBED } from "./guard.ts";
 import { isWithheld } from "./home.ts";

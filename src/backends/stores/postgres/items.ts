@@ -1,6 +1,6 @@
 /** Loads the items, and determines the rows that a commit writes. */
 
-import { soon } from "../../../lib/platform/timers.ts";
+import { soon } from "../../../lib/platform/schedulers.ts";
 import { type OracleChange, OracleTables } from "../../../oracle/rules/state.ts";
 import { DamagedValue } from "../shared/checksums.ts";
 import type { Head } from "../shared/head.ts";

@@ -10,9 +10,9 @@ import {
   FrozenViews,
 } from "../../../lib/base/collections/frozen-views.ts";
 import { hashString } from "../../../lib/base/collections/hash.ts";
-import { HashIndex } from "../../../lib/base/collections/hash-index.ts";
 import { invariant } from "../../../lib/base/invariant.ts";
 import type { Claim, ClaimRecorded } from "./claim.ts";
+import { HashIndex } from "./hash-index.ts";
 import { ClaimStorePage, PAGE_CLAIMS } from "./page.ts";
 
 /** Identifies a claim. Claim names are scoped to a sequence. */

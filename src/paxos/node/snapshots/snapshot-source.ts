@@ -1,9 +1,9 @@
 /** Serves local snapshots to peers, and verifies snapshots that could not be used. */
 
-import { ReusedBuffers } from "../../../lib/base/encoding/reused-buffers.ts";
 import { messageOf, OracleError } from "../../../lib/base/errors.ts";
 import { failpoint, failpointsArmed } from "../../../lib/base/failpoints.ts";
 import type { SnapshotMeta } from "../../core/model/snapshot.ts";
+import { ReusedBuffers } from "../../core/reused-buffers.ts";
 import type { SnapshotInput } from "../../turn/actions.ts";
 import type { SnapshotPiece } from "../../turn/snapshot-transfer.ts";
 import { IO_BYTES, type SnapshotStoreParts, WorkPacer } from "./snapshot-io.ts";

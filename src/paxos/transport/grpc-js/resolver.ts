@@ -3,7 +3,7 @@ import { type ChannelOptions, experimental, status } from "@grpc/grpc-js";
 import { parseHostPort, toUrlHost } from "../../../lib/base/host-port.ts";
 import { type LookupResult, lookups } from "../../../lib/net/lookup.ts";
 import { reasonOf } from "../../../lib/net/reasons.ts";
-import { nextTick } from "../../../lib/platform/timers.ts";
+import { nextTick } from "../../../lib/platform/schedulers.ts";
 
 /** The scheme of a target whose path is HOST:PORT. */
 export const PEER_SCHEME = "tsoracle-peer";

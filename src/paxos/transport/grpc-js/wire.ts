@@ -18,7 +18,7 @@ import { joined, type Pieces } from "../../../lib/base/encoding/pieces.ts";
 import { VERSION } from "../../../lib/base/version.ts";
 import { PeerServiceDefinition } from "../../../lib/gen/tsoracle/paxos/v1/peer.ts";
 import { forAddresses, withConnect } from "../../../lib/grpc/connections.ts";
-import { soon } from "../../../lib/platform/timers.ts";
+import { soon } from "../../../lib/platform/schedulers.ts";
 import { bufferOf, FRAME_BYTES_MAX } from "../frames.ts";
 import type { Authentication } from "../http2/acceptor.ts";
 import type { PeerTransportSettings } from "../options.ts";

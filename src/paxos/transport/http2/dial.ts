@@ -13,7 +13,7 @@ import { ErrorCode } from "../../../lib/http2/codes.ts";
 import { dial } from "../../../lib/net/dial.ts";
 import type { DialStep } from "../../../lib/net/overdue.ts";
 import { isRefusedConnection, isTlsError } from "../../../lib/net/reasons.ts";
-import { nextTick } from "../../../lib/platform/timers.ts";
+import { nextTick } from "../../../lib/platform/schedulers.ts";
 import { FRAME_BYTES_MAX } from "../frames.ts";
 import type { PeerTransportSettings } from "../options.ts";
 import type { PeerStream, StreamEnd, StreamHandler } from "../wire.ts";

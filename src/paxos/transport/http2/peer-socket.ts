@@ -4,9 +4,9 @@
  * responding.
  */
 import type { Socket } from "node:net";
-import { ReusedBuffers } from "../../../lib/base/encoding/reused-buffers.ts";
 import { isBrokenConnection, reasonOf } from "../../../lib/net/reasons.ts";
-import { nextTick } from "../../../lib/platform/timers.ts";
+import { nextTick } from "../../../lib/platform/schedulers.ts";
+import { ReusedBuffers } from "../../core/reused-buffers.ts";
 import type { PeerTransportSettings } from "../options.ts";
 
 /** The protocol state of a connection, without I/O: a client or server from `src/lib/grpc/core`. */

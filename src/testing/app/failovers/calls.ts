@@ -1,6 +1,6 @@
 /** The types of the calls that `checkFailovers` shows to generators and to the invariant. */
 import type { OracleError } from "../../../lib/base/errors.ts";
-import type { InputOf, Machine } from "../../../machine/definition.ts";
+import type { InputOf, Machine } from "../../../machine/types.ts";
 
 /**
  * A call of {@link checkFailovers} as its caller saw it, however often that caller sent it. Compare

@@ -1,8 +1,8 @@
 /** Runs one case on a new cluster, and checks every node after each round. */
 import { messageOf } from "../../../lib/base/errors.ts";
 import { unreachable } from "../../../lib/base/invariant.ts";
-import type { Machine, ReadonlyState } from "../../../machine/definition.ts";
 import { checkSynchronous } from "../../../machine/transaction.ts";
+import type { Machine, ReadonlyState } from "../../../machine/types.ts";
 import { TestCluster } from "../test-cluster.ts";
 import { Caller, type Cluster } from "./caller.ts";
 import type { History } from "./history.ts";

@@ -1,7 +1,7 @@
 /** A property test that a defined machine keeps its invariant while nodes fail. */
 import { randomInt } from "node:crypto";
 import { OracleError } from "../../../lib/base/errors.ts";
-import type { Machine } from "../../../machine/definition.ts";
+import type { Machine } from "../../../machine/types.ts";
 import { importFastCheck } from "../fast-check.ts";
 import { Case, countStarts, type Subject } from "./case.ts";
 import { History } from "./history.ts";

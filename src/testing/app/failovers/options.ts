@@ -3,12 +3,8 @@ import { inspect } from "node:util";
 import { invalidOption } from "../../../lib/base/errors.ts";
 import { type OptionNames, refuseUnknownOptions } from "../../../lib/base/known-options.ts";
 import { checkSwitch, integerOption } from "../../../lib/base/options.ts";
-import {
-  type InputOf,
-  isSynchronous,
-  type Machine,
-  type ReadonlyState,
-} from "../../../machine/definition.ts";
+import { isSynchronous } from "../../../machine/definition.ts";
+import type { InputOf, Machine, ReadonlyState } from "../../../machine/types.ts";
 import { type Arbitrary, isGenerator } from "../fast-check.ts";
 import type { AnsweredCall, FailoverCall } from "./calls.ts";
 

@@ -1,5 +1,5 @@
 /** Asserts that a run has reached the rare paths that the product marks. */
-import { countMarks, MARKS, type Mark, marksCounted } from "../../../../src/lib/base/marks.ts";
+import { countMarks, MARKS, type Mark, marksCounted } from "../../../../src/paxos/core/marks.ts";
 
 /** Each mark that is not listed below is reached by at least one case in 40. */
 const CASES_BY_DEFAULT = 400;

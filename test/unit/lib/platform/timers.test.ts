@@ -1,7 +1,8 @@
 /** Immediate scheduling under a test runner's fake timers. */
 import { setImmediate as turn } from "node:timers/promises";
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { microtask, nextTick, realTimers, soon } from "../../../../src/lib/platform/timers.ts";
+import { microtask, nextTick, soon } from "../../../../src/lib/platform/schedulers.ts";
+import { realTimers } from "../../../../src/lib/platform/timers.ts";
 
 afterEach(() => {
   vi.useRealTimers();
@@ -39,10 +40,10 @@ test("nextTick runs a callback that a fake discards", async () => {
 test("a fake that was present at the import does not outlast its removal", async () => {
   vi.resetModules();
   vi.stubGlobal("queueMicrotask", () => undefined);
-  const timers = await import("../../../../src/lib/platform/timers.ts");
+  const schedulers = await import("../../../../src/lib/platform/schedulers.ts");
   vi.unstubAllGlobals();
   const run = vi.fn();
-  timers.microtask(run);
+  schedulers.microtask(run);
   await turn();
   expect(run).toHaveBeenCalledTimes(1);
 });

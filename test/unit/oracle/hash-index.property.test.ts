@@ -1,8 +1,8 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { hashString } from "../../../../src/lib/base/collections/hash.ts";
-import { HashIndex } from "../../../../src/lib/base/collections/hash-index.ts";
-import { property } from "../../../support/property.ts";
+import { hashString } from "../../../src/lib/base/collections/hash.ts";
+import { HashIndex } from "../../../src/oracle/rules/claims/hash-index.ts";
+import { property } from "../../support/property.ts";
 
 class Names {
   readonly #hash: (name: string) => number;

@@ -6,7 +6,7 @@ import {
   type Mark,
   mark,
   marksCounted,
-} from "../../../../src/lib/base/marks.ts";
+} from "../../../../src/paxos/core/marks.ts";
 
 describe("marks", () => {
   test("are counted only between countMarks and stop", () => {

@@ -7,8 +7,9 @@
  * with eight bytes per slot, so that a lookup and the following insert usually touch one cache
  * line.
  */
-import { invariant } from "../invariant.ts";
-import { allocateLongLived } from "./long-lived-memory.ts";
+
+import { allocateLongLived } from "../../../lib/base/collections/long-lived-memory.ts";
+import { invariant } from "../../../lib/base/invariant.ts";
 
 /** The high bits of a hash select its slot within a part, and the low bits select the part. */
 const SLOT_BITS = 9;

@@ -1,4 +1,4 @@
-import { warnOnce } from "./warn-once.ts";
+import { warnOnce } from "../../lib/platform/warnings/warn-once.ts";
 
 /**
  * Warns if `pg` is older than 8.11. The package reports no version, and a bundle has no

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { ReusedBuffers } from "../../../../src/lib/base/encoding/reused-buffers.ts";
+import { ReusedBuffers } from "../../../../src/paxos/core/reused-buffers.ts";
 
 const bytes = (value: number, length = 100): Uint8Array => new Uint8Array(length).fill(value);
 

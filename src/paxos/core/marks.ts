@@ -2,7 +2,7 @@
  * Coverage marks name rare code paths, and a simulation reports which of them its runs reached.
  * Line coverage cannot show whether a rare combination of events was tested.
  */
-import { invariant } from "./invariant.ts";
+import { invariant } from "../../lib/base/invariant.ts";
 
 /** The event that each mark represents. Rule IDs refer to `docs/internals/protocol.md`. */
 export const MARKS = {

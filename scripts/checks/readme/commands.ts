@@ -44,12 +44,11 @@ function checkTests(clone: string, command: string): void {
 }
 
 /**
- * Runs the cases that a user gets. This is the only step of `verify` that runs all properties, so
- * it then asks for all their cases, from the seed of `verify`.
+ * This is the only step of `verify` that runs all properties, so it asks for all their cases. It has
+ * the user's seed, so those begin with the cases that a user gets.
  */
 function checkProperties(clone: string, command: string): void {
-  checkTests(clone, command);
-  runTests(clone, command, { RUNS: "full" });
+  runTests(clone, command, { RUNS: "full", SEED: "1" });
 }
 
 function runTests(clone: string, command: string, env: Record<string, string>): void {

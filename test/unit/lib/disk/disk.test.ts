@@ -178,6 +178,22 @@ describe("the faulty disk", () => {
     expect(await disk.kill().read("/d/synced")).toEqual(Uint8Array.of(2));
   });
 
+  test("undoes overlapping writes after the last flush, and never changes bytes that a test holds", async () => {
+    const disk = new FaultyDisk();
+    await disk.makeDirectory("/d");
+    const file = await disk.create("/d/a");
+    await disk.syncDirectory("/d");
+    await file.write(Uint8Array.of(1, 1, 1, 1), 0);
+    const held = disk.bytesOf("/d/a");
+    await file.write(Uint8Array.of(2), 0);
+    await file.datasync();
+    await file.write(Uint8Array.of(3, 3), 0);
+    await file.write(Uint8Array.of(4, 4, 4, 4), 1);
+    expect([...(await disk.read("/d/a"))]).toEqual([3, 4, 4, 4, 4]);
+    expect([...(await disk.powerCut().read("/d/a"))]).toEqual([2, 1, 1, 1]);
+    expect([...held]).toEqual([1, 1, 1, 1]);
+  });
+
   test("keeps what a durable file has written, and can crash between write and flush", async () => {
     const disk = new FaultyDisk();
     await disk.makeDirectory("/d");

@@ -35,7 +35,7 @@ test("only test files import `property`, because that import selects a file", ()
 
 test("the workflow runs every part of `verify`, which runs every project of tests", () => {
   const verify = readFile("scripts/checks/verify.ts");
-  const parts = [...verify.matchAll(/^ {4}(\w+): \[(?!"ignore")/gm)].map(([, name]) => `"${name}"`);
+  const parts = [...verify.matchAll(/^ {4}([a-z]+): \[/gm)].map(([, name]) => `"${name}"`);
   expect(workflow).toContain(`[${parts.join(", ")}]`);
   for (const [, name] of readFile("vitest.config.ts").matchAll(/project\((".*?")/g)) {
     expect(verify).toMatch(new RegExp(`vitest\\([^)]*${name}`));

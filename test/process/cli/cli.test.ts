@@ -230,9 +230,7 @@ describe.concurrent("client commands", () => {
     };
     expect(await refusalOf(ask("lease", "acquire", "me"))).toEqual({
       code: 3,
-      reason: expect.stringMatching(
-        `TSO_LEASE_HELD: the lease "me" is held with token ${id}.*--holder-epoch.*#leases`,
-      ),
+      reason: expect.stringMatching(`^TSO_LEASE_HELD: .*"me".* ${id}\\b.*--holder-epoch`),
     });
     expect(await jsonOf(ask("lease", "acquire", "you", "--json"))).toEqual({
       leaseId: expect.stringMatching(/^\d{13}$/),

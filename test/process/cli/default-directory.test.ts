@@ -144,7 +144,7 @@ describe("a second folder at the same address", () => {
     await serveIdly(start(second));
     await take(start(first));
     const own = join(second, DATA);
-    await expectRefusal(start(second), [`--state-dir ${own}`, "#first-starts"]);
+    await expectRefusal(start(second), [`--state-dir ${own}`, "`tsoracle init`"]);
     expect(await take(start(second, ["--state-dir", own]))).toBe(0);
   });
 

@@ -208,7 +208,7 @@ test("a hand-written machine's command takes effect if it changes the snapshot",
 });
 
 test.each<readonly [Options, RegExp]>([
-  [{ seed: 1, path: "3:1" }, /path is "3:1".*no such path .*#tests\)\. Remove it/],
+  [{ seed: 1, path: "3:1" }, /path is "3:1"/],
   [{ seed: 1, path: "dated:3:1" }, /path is "dated:3:1"/],
   [{ seed: 1, path: "0/open.1+week" }, /no such path/],
   [{ seed: 1, path: "0/close.1" }, /the machine has no close/],

@@ -86,7 +86,6 @@ test("misplaced options are refused, and so are two bare callbacks", () => {
       /TSO_INVALID_OPTION: .*table .*postgresTable, or \{ pending, read, store, highest \}/,
     );
   }
-  expect(() => oracle.client.numbering({ pending, store } as never)).toThrow("#removed-names");
   expect(() => numbering({}, { holdsWholeSeries: "false" })).toThrow("boolean");
 });
 

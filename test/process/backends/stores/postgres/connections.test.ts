@@ -26,6 +26,7 @@ import {
 import { PgBouncer } from "../../../../support/postgres/pgbouncer.ts";
 import { connectTo, PostgresServer, urlOf } from "../../../../support/postgres/postgres-server.ts";
 import { reservePort } from "../../../../support/processes/ports.ts";
+import { Processes } from "../../../../support/processes/server-process.ts";
 import { locatePem, readPem } from "../../../../support/tls-fixtures.ts";
 import { isMissing } from "../../../../support/tools.ts";
 import { until } from "../../../../support/until.ts";
@@ -158,17 +159,26 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("PostgreSQL", () => {
       await expect(isEncrypted(strict)).rejects.toMatchObject(permanent("altnames"));
     });
 
-    test.each(["SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"])(
-      "sslrootcert=system trusts %s",
-      async (name) => {
-        const url = `${server.url}?sslrootcert=system`;
-        vi.stubEnv(name, locatePem("authority.pem"));
-        const trusting = connect(url);
-        vi.stubEnv(name, undefined);
-        expect(await isEncrypted(trusting)).toBe(true);
-        await expect(isEncrypted(connect(url))).rejects.toMatchObject(permanent("certificate"));
-      },
-    );
+    test("sslrootcert=system trusts SSL_CERT_FILE", async () => {
+      const url = `${server.url}?sslrootcert=system`;
+      vi.stubEnv("SSL_CERT_FILE", locatePem("authority.pem"));
+      const trusting = connect(url);
+      vi.stubEnv("SSL_CERT_FILE", undefined);
+      expect(await isEncrypted(trusting)).toBe(true);
+      await expect(isEncrypted(connect(url))).rejects.toMatchObject(permanent("certificate"));
+    });
+
+    // Node reads this variable when it starts.
+    test("sslrootcert=system trusts NODE_EXTRA_CA_CERTS alongside the system's bundle", async () => {
+      const processes = new Processes();
+      onTestFinished(() => processes.end());
+      const url = `${server.url}?sslrootcert=system`;
+      const args = ["init", "--postgres-url", url, "--postgres-schema", "extra_cas"];
+      const env = { SSL_CERT_FILE: locatePem("nodes/authority.pem") };
+      expect((await processes.run(args, { env })).stderr).toContain("self-signed certificate");
+      const extra = { ...env, NODE_EXTRA_CA_CERTS: locatePem("authority.pem") };
+      expect(await processes.run(args, { env: extra })).toMatchObject({ code: 0 });
+    });
 
     test("the bounds on the protocol version apply", async () => {
       const version = "select version from pg_stat_ssl where pid = pg_backend_pid()";

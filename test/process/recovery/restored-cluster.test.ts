@@ -1,16 +1,20 @@
 /** The backup of a `serve paxos` cluster is restored, although two old nodes still have their data. */
 import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { afterAll, expect, test } from "vitest";
 import { OracleClient } from "../../../src/client/index.ts";
 import { peerFlagsOf } from "../../support/member-certificates.ts";
 import { type Machine, Machines } from "../../support/processes/machines.ts";
 import { nightlyOnly } from "../../support/seeds.ts";
 
+// The tests run concurrently, because a restored node spends most of each on listening for old ones.
+const clusters: Machines[] = [];
+afterAll(() => Promise.all(clusters.map((cluster) => cluster.end())));
+
 /** Node 1 has lost its disk after number 0 was granted. The restored data continues at 101. */
 async function restoreAfterLoss(flags: readonly string[] = []) {
   const cluster = await Machines.of(4, flags);
-  onTestFinished(() => cluster.end());
+  clusters.push(cluster);
   const run = async (...args: string[]) => {
     const { code, stderr } = await cluster.processes.run(args);
     expect(code, stderr).toBe(0);
@@ -43,7 +47,7 @@ async function takeNumber(machines: readonly Machine[]) {
   return (await client.getSeq("invoices")).start;
 }
 
-test("old nodes that return stop, also if a single server ran on the restored data first", async () => {
+test.concurrent("old nodes that return stop, also if a single server ran on the restored data first", async () => {
   const { cluster, restore, old } = await restoreAfterLoss();
   await Promise.all(old.map((each) => each.kill()));
   const first = cluster.node(1);
@@ -70,7 +74,7 @@ test("old nodes that return stop, also if a single server ran on the restored da
   expect(await takeNumber(old)).toBe(1n);
 });
 
-test("a running cluster is neither replaced, nor disturbed by a rehearsal at another address", async () => {
+test.concurrent("a running cluster is neither replaced, nor disturbed by a rehearsal at another address", async () => {
   const { cluster, restore, old } = await restoreAfterLoss();
   const first = cluster.node(1);
   const restored = await restore();
@@ -115,7 +119,7 @@ test.each([
   },
 );
 
-test("refused data stays refused after the old nodes stop, until its marker is deleted", async () => {
+test.concurrent("refused data stays refused after the old nodes stop, until its marker is deleted", async () => {
   const { cluster, backup, restore, old } = await restoreAfterLoss();
   const first = cluster.node(1);
   const restored = await restore();
@@ -140,7 +144,7 @@ test("refused data stays refused after the old nodes stop, until its marker is d
   expect(await takeNumber([first])).toBe(101n);
 });
 
-test("a second restore of one backup does not replace the running result of the first", async () => {
+test.concurrent("a second restore of one backup does not replace the running result of the first", async () => {
   const { cluster, restore, old } = await restoreAfterLoss();
   await Promise.all(old.map((each) => each.kill()));
   const first = cluster.node(1);

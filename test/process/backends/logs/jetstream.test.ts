@@ -23,6 +23,7 @@ import {
 import { JetStreamServers } from "../../../support/jetstream-servers.ts";
 import { reservePorts } from "../../../support/processes/ports.ts";
 import { Processes } from "../../../support/processes/server-process.ts";
+import { nightlyOnly } from "../../../support/seeds.ts";
 import { isMissing, TOOLS_ENV } from "../../../support/tools.ts";
 import { until } from "../../../support/until.ts";
 import { issue } from "../../../support/wire/certificates.ts";
@@ -181,7 +182,7 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
     expect(await backend.loadSnapshot()).toEqual(Buffer.from(ENTRY));
   });
 
-  test.for(["stream_info_response", "stream_names_response"])(
+  test.for(["stream_info_response", ...nightlyOnly("stream_names_response")])(
     "the log opens although its first %s is lost",
     async (type) => {
       let replies = 0;

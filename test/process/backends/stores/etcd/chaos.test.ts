@@ -3,7 +3,7 @@
  * asked to end. Whatever the clients were told is what one correct oracle could have said. The full
  * size:
  *
- *     npm run build && ROUNDS=60 npx vitest run test/process/backends/stores/etcd/chaos.test.ts
+ *     npm run build && ALL_REPETITIONS=true ROUNDS=60 npx vitest run test/process/backends/stores/etcd/chaos.test.ts
  */
 
 import { describe } from "vitest";
@@ -11,18 +11,23 @@ import { GrpcMember, METHODS } from "../../../../../src/backends/stores/etcd/wir
 import { EtcdCluster, type EtcdMember } from "../../../../support/etcd/etcd-cluster.ts";
 import { EtcdOracles } from "../../../../support/etcd/etcd-oracles.ts";
 import type { ClusterRun } from "../../../../support/processes/cluster-run.ts";
+import { isNightly } from "../../../../support/seeds.ts";
 import { outage, type Rounds, testChaos } from "../../../../support/stores/chaos.ts";
 import { isMissing } from "../../../../support/tools.ts";
 import { until } from "../../../../support/until.ts";
 
 const rounds: Rounds<EtcdOracles> = {
   "the member that leads etcd is killed": async (run) => kill(run, [await leading(run)]),
-  "another member of etcd is killed": async (run) => kill(run, (await following(run)).slice(1)),
   "two members of etcd are killed": async (run) => kill(run, await following(run)),
   "the member that leads etcd is paused": async (run) => pause(run, [await leading(run)]),
-  "another member of etcd is paused": async (run) => pause(run, (await following(run)).slice(1)),
   "two members of etcd are paused": async (run) =>
     pause(run, [await leading(run), ...(await following(run)).slice(1)]),
+};
+
+/** These cause no election in etcd. */
+const variations: Rounds<EtcdOracles> = {
+  "another member of etcd is killed": async (run) => kill(run, (await following(run)).slice(1)),
+  "another member of etcd is paused": async (run) => pause(run, (await following(run)).slice(1)),
 };
 
 type Struck = readonly EtcdMember[];
@@ -70,5 +75,8 @@ async function leadsEtcd({ endpoint }: EtcdMember): Promise<boolean> {
 }
 
 describe.skipIf(isMissing("etcd"))("servers on etcd", () => {
-  testChaos(async () => EtcdOracles.start(await EtcdCluster.start(), 2), rounds);
+  testChaos(async () => EtcdOracles.start(await EtcdCluster.start(), 2), {
+    ...rounds,
+    ...(isNightly && variations),
+  });
 });

@@ -6,7 +6,7 @@ import type { ClientWorld } from "../../../src/client/routing/retry.ts";
 import { ANONYMOUS_CALLER } from "../../../src/lib/grpc/core/service.ts";
 import { UNRESTRICTED } from "../../../src/server/access/user.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
-import { findClients, replaceSend, spend } from "../../support/client/app-wires.ts";
+import { findClients, spend } from "../../support/client/app-wires.ts";
 
 const WORK_MS = 25;
 
@@ -41,17 +41,6 @@ async function start(nodes = 3) {
 const times = <T>(length: number, create: (index: number) => T) =>
   Array.from({ length }, (_, index) => create(index));
 
-/** A client of release 0.3.0 does not know these fields. */
-const ignoreNewFields = (world: ClientWorld): ClientWorld =>
-  replaceSend(world, (endpoint, method, request, done) =>
-    world.transport.send(endpoint, method, request, (reply) => {
-      if (reply.type === "answer") {
-        Object.assign(reply.value, { isQueued: false, isFollower: false });
-      }
-      done(reply);
-    }),
-  );
-
 test.each(["a client", "a node"])(
   "a light caller waits at most three rounds for the bulk job of %s, which keeps its order",
   async (kind) => {
@@ -74,11 +63,8 @@ test.each(["a client", "a node"])(
   },
 );
 
-async function startCrowd(
-  { cluster, connect }: Awaited<ReturnType<typeof start>>,
-  adapt?: (world: ClientWorld) => ClientWorld,
-) {
-  const clients = times(100, () => connect(undefined, adapt));
+async function startCrowd({ cluster, connect }: Awaited<ReturnType<typeof start>>) {
+  const clients = times(100, () => connect());
   await Promise.all(clients.map(({ machines }) => machines.shop.work("first")));
   let isOver = false;
   const loops = clients.map(async ({ machines }) => {
@@ -103,13 +89,10 @@ test("new clients wait their turn, each with one session, however long the queue
   await stop();
 });
 
-test.each([
-  ["this release", undefined],
-  ["0.3.0", ignoreNewFields],
-])("a queue of clients of %s does not suspend elections", async (_, adapt) => {
+test("a queue of clients does not suspend elections", async () => {
   await using started = await start();
   const { cluster } = started;
-  const stop = await startCrowd(started, adapt);
+  const stop = await startCrowd(started);
   await cluster.pass(3_000);
   const frozen = await cluster.serves();
   cluster.sleep(frozen, 5_000);

@@ -488,6 +488,15 @@ test("a finding with an unknown code and severity degrades the cluster", () => {
   });
 });
 
+test("a node without data is told to join while another leads, and never to found or restore", () => {
+  const log = { clusterId: undefined, role: LogStatus_Role.ROLE_FORMING, members: [], peers: [] };
+  const report = readCluster([node(1, { leader: 1 }), node(2, { leader: 1 }), node(3, { log })]);
+  const advice = expect.stringMatching(/--join.*admin replace/);
+  expect(report.health).toBe("degraded");
+  expect(report.findings).toContainEqual(expect.objectContaining({ code: "not-formed", advice }));
+  expect(reportLines(report).join("\n")).not.toMatch(/restor|recover|tsoracle init/);
+});
+
 test("a node that loads its data is out of sync, but does not claim that the cluster is unformed", () => {
   const work = [{ type: SnapshotWork_Type.TYPE_RESTORING, slot: 9n, bytes: 5n }];
   const loading = node(3, { log: { role: LogStatus_Role.ROLE_FORMING, members: [], work } });

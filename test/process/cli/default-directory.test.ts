@@ -180,6 +180,29 @@ test("a home directory that cannot be used does not stop a trial", async () => {
   expect(await take(start(first, [], { HOME: file, XDG_STATE_HOME: "" }))).toBe(0);
 });
 
+test.for([
+  ["HOME", ""],
+  ["HOME", "home"],
+  ["XDG_STATE_HOME", ""],
+  ["XDG_STATE_HOME", "state"],
+  ["XDG_STATE_HOME", ".."],
+] as const)("the record at %s=DATA/%s does not block that directory", async ([name, path]) => {
+  const data = join(first, "tsoracle");
+  const env = { XDG_STATE_HOME: "", [name]: join(data, path) };
+  expect(await take(start(first, ["--state-dir", data, "--init"], env))).toBe(0);
+  expect(readdirSync(data, { recursive: true }).join()).toMatch(/[0-9a-f]{32}\.json/);
+  expect(await take(start(first, ["--state-dir", data]))).toBe(1);
+});
+
+test("a folder that has more than the record still blocks a data directory", async () => {
+  const env = { XDG_STATE_HOME: join(first, "state") };
+  await take(start(first, ["--state-dir", first, "--init"], env));
+  writeFileSync(join(first, "state/tsoracle/ENGINE"), "");
+  const { code, stderr } = await runInProcess(["doctor", "--data-dir", first]);
+  expect(code).not.toBe(0);
+  expect(stderr).toContain(join(first, "state"));
+});
+
 test("the record is bounded, forgets sequences last, and is checked without a lock", async () => {
   await take(start(first));
   vi.stubEnv("XDG_STATE_HOME", home);

@@ -276,8 +276,19 @@ export const LOG_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/backends/host-log/node.ts",
-        find: "were lost.\n    if (checkBackend !== undefined) await checkBackend();",
+        find: "were lost.\n      refuseStart(await findRefusal());",
         replace: "were lost.",
+      },
+    ],
+    tests: servers,
+  },
+  {
+    name: "a leader on PostgreSQL lets no node start after a lossless switchover",
+    edits: [
+      {
+        file: "src/backends/host-log/node.ts",
+        find: "      void this.#keepStartsPossible(findRefusal);\n",
+        replace: "",
       },
     ],
     tests: servers,

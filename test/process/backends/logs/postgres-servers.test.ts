@@ -136,26 +136,42 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("with two PostgreSQL servers
     await expect(startOn({ ...backend, loadSnapshot })).rejects.toThrow(FORKED);
   });
 
-  test.each(["compact()", "the refusal's SQL"])(
-    "after a switchover to an asynchronous replica, %s allows starts",
-    async (remedy) => {
-      const { old, connection, node, failOver } = await startBehindProxy();
-      if (remedy !== "compact()") await node.app.close();
-      const next = await old.replica();
-      onTestFinished(() => next.close());
-      await next.catchUp(old);
-      await failOver(next);
-      const refusal = await startNode(connection).catch(String);
-      expect(refusal).toMatch(FORKED);
-      if (remedy === "compact()") {
-        await expect.poll(() => readInvoices(node.app)).toEqual(["1 a"]);
-        await node.log.compact();
-      } else {
-        await next.sql(/DELETE .*/.exec(String(refusal))?.[0] ?? expect.fail());
-      }
-      expect(await (await startNode(connection)).issue("b")).toBe(2n);
-    },
-  );
+  /** Promotes an asynchronous replica that has every commit. */
+  async function switchOver({ old, failOver }: Awaited<ReturnType<typeof startBehindProxy>>) {
+    const next = await old.replica();
+    onTestFinished(() => next.close());
+    await next.catchUp(old);
+    await failOver(next);
+    return next;
+  }
+
+  test("after a switchover under a running leader, the next deploy starts", async () => {
+    const started = await startBehindProxy();
+    const next = await switchOver(started);
+    const recorded = "SELECT FROM snapshots WHERE encode(bytes, 'escape') LIKE '%/00000002'";
+    await expect.poll(() => next.sql(recorded), { timeout: 60_000 }).toHaveLength(1);
+    await started.node.app.close();
+    expect(await (await startNode(started.connection)).issue("b")).toBe(2n);
+  });
+
+  test("after a switchover without a running node, the refusal's SQL allows starts", async () => {
+    const started = await startBehindProxy();
+    await started.node.app.close();
+    const next = await switchOver(started);
+    const refusal = await startNode(started.connection).catch(String);
+    expect(refusal).toMatch(FORKED);
+    await next.sql(/DELETE .*/.exec(String(refusal))?.[0] ?? expect.fail());
+    expect(await (await startNode(started.connection)).issue("b")).toBe(2n);
+  });
+
+  test("a leader that outlives the loss of an invoice stops, and allows no start", async () => {
+    const { old, connection, node, failOver } = await startBehindProxy();
+    const next = await startLaggingStandby(old);
+    expect(await node.issue("b")).toBe(2n);
+    await failOver(next);
+    await expect(node.log.done).rejects.toMatchObject({ code: "TSO_STORAGE" });
+    await expect(startNode(connection)).rejects.toMatchObject({ code: "TSO_STORAGE" });
+  });
 
   test("a synchronous standby that was added under a running node can be promoted", async () => {
     const { old, connection, node, failOver } = await startBehindProxy();

@@ -314,7 +314,7 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
   });
 });
 
-/** Returns the settings with which a client can connect. */
+/** Returns the settings with which a client can connect. Both ports have one private CA. */
 async function startSecureServer() {
   const processes = new Processes();
   onTestFinished(() => processes.end());
@@ -323,7 +323,7 @@ async function startSecureServer() {
   writeFileSync(join(directory, "cert.pem"), cert);
   writeFileSync(join(directory, "key.pem"), key);
   const [port, httpPort] = await reservePorts(2);
-  const flags = `-js -sd . -a 127.0.0.1 -p ${port} -m ${httpPort} --user billing --pass secret --tls --tlscert cert.pem --tlskey key.pem`;
+  const flags = `-js -sd . -a 127.0.0.1 -p ${port} -ms ${httpPort} --user billing --pass secret --tls --tlscert cert.pem --tlskey key.pem`;
   const child = spawn("nats-server", flags.split(" "), {
     cwd: directory,
     env: TOOLS_ENV,
@@ -333,6 +333,6 @@ async function startSecureServer() {
   const login = { user: "billing", pass: "secret", tls: { ca: `${cert}` } };
   return {
     connection: { servers: `127.0.0.1:${port}`, ...login },
-    monitoring: [`http://127.0.0.1:${httpPort}`],
+    monitoring: [`https://127.0.0.1:${httpPort}`],
   };
 }

@@ -35,7 +35,8 @@ Every option has a variable and a file key that are named in this way, unless it
 otherwise. A flag overrides the environment, which overrides the file. Options are read at startup.
 An unknown file key is an error. So is an unknown \`TSORACLE_\` variable for \`serve\` and \`cluster\`,
 even if it is empty, whereas other commands warn of it. A server ignores the variables of other
-\`tsoracle\` commands, and those that Kubernetes sets for services.
+\`tsoracle\` commands, those that Kubernetes sets for services, and those that only name the release,
+such as \`TSORACLE_VERSION\` or \`TSORACLE_IMAGE_TAG\`.
 
 In the file and the environment, a switch is \`true\` or \`false\`, and a list is one string with
 commas. Durations are integers with a unit, such as \`250ms\` or \`30d\`. An address is

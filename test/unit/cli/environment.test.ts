@@ -66,6 +66,15 @@ test("no option's variable has the suffix of a Kubernetes service variable", () 
   expect(variables.filter((name) => ends.test(name))).toEqual([]);
 });
 
+test("a variable that names the release is not reported, unlike a guess at an option", () => {
+  const ignored = ["VERSION", "IMAGE", "IMAGE_TAG", "TAG", "RELEASE", "IMAGE_DIGEST", "GIT_SHA"];
+  const guesses = ["TLS_MIN_VERSION", "VERSION_FILE", "FORMAT_VERSION"];
+  const names = [...ignored, ...guesses].map((name) => [`TSORACLE_${name}`, "1"]);
+  expect(unknownVariables(program, Object.fromEntries(names))).toEqual(
+    guesses.map((name) => expect.stringContaining(`TSORACLE_${name}`)),
+  );
+});
+
 test("other variables are reported with the nearest name", () => {
   const names = ["PATH", "TSORACLE_LISTEN", "TSORACLE_LISTN", "TSORACLE_MAX_SEQ_KEY"];
   const others = ["TSORACLE_QQQQQQQQQQ", "TSORACLE_INIT", "TSORACLE_PORTAL", "TSORACLE_SERVICE"];

@@ -1,5 +1,5 @@
 /** A single server becomes the first node of a cluster; its clients continue. */
-import { mkdirSync, renameSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, expect, test } from "vitest";
@@ -119,6 +119,17 @@ test.each([
 
   await processes.start(node).serving();
   expect(await client.getSeq("invoices")).toMatchObject({ start: canServe ? 43n : 42n });
+});
+
+test("--init is refused before the move, so the single server still has its data", async () => {
+  const { old, endpoint, single, node } = await places();
+  unpack(fileURLToPath(STORED), dirname(old));
+  renameSync(join(dirname(old), "single"), old);
+  const stderr = expect.stringMatching(/--init.*--move-from/);
+  expect(await processes.run([...node, "--init"])).toMatchObject({ code: 2, stderr });
+  expect(existsSync(join(old, "../new"))).toBe(false);
+  await processes.start(single).serving();
+  expect(await connect(endpoint).getSeq("invoices")).toMatchObject({ start: 42n });
 });
 
 test("a directory that is in use is refused, and its server keeps serving", async () => {

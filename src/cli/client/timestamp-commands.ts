@@ -1,7 +1,7 @@
 /** The commands that get and decode timestamps. */
 
 import { type Command, Option } from "commander";
-import { EPOCH_ZERO, type Epoch, epochParts } from "../../lib/base/epoch.ts";
+import { EPOCH_ZERO, type Epoch } from "../../lib/base/epoch.ts";
 import { DATE_MS_MAX } from "../../lib/platform/format.ts";
 import {
   GRANT_COUNT_MAX,
@@ -32,7 +32,7 @@ export function addTimestamps(program: Command): void {
           for (const value of generateValues(range.first, range.count)) timestamps.push(value);
           epoch = range.epoch;
         }
-        await print(flags, { timestamps, epoch: epochParts(epoch) }, timestamps);
+        await print(flags, { timestamps, epoch }, timestamps);
       });
     });
 }

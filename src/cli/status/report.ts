@@ -1,7 +1,6 @@
 /** Formats a cluster's status as text and as JSON. */
 
 import {
-  type Epoch,
   LogStatus_DiskRoom,
   LogStatus_Role,
   SnapshotWork_Type,
@@ -16,7 +15,13 @@ import type { Finding, FindingCode } from "../../server/findings/finding.ts";
 import { formatColumns } from "../io/columns.ts";
 import type { NodeResponse } from "../remote/leader-calls.ts";
 import { findClockProblems } from "./clocks.ts";
-import { type ClusterReport, isWaiting, type NodeReport, type SeenStore } from "./health.ts";
+import {
+  type ClusterReport,
+  epochOf,
+  isWaiting,
+  type NodeReport,
+  type SeenStore,
+} from "./health.ts";
 import { formatArchives, formatMachines, formatMemory, selectMachines } from "./machines.ts";
 import { readFindings } from "./node-findings.ts";
 
@@ -67,6 +72,7 @@ function nodeDocument(
     leads,
     lag,
     ...status,
+    epoch: epochOf(response.status),
     findings: findings.length === 0 ? undefined : findings,
     certificates: certificates.length === 0 ? undefined : certificates,
     log: log && logDocument(log),
@@ -168,7 +174,7 @@ const COLUMNS: readonly (readonly [
       return status.role === StatusResponse_Role.ROLE_FOLLOWER ? undefined : "no";
     },
   ],
-  ["EPOCH", (_, { epoch, log }) => log?.ballot ?? formatEpoch(epoch)],
+  ["EPOCH", (_, status) => epochOf(status)?.toString()],
   ["DECIDED", (_, { log }) => log?.decidedThrough.toLocaleString("en-US")],
   ["APPLIED", (_, { log }) => log?.appliedThrough.toLocaleString("en-US")],
   ["LAG", ({ lag }) => lag?.toLocaleString("en-US")],
@@ -227,10 +233,6 @@ function formatDatabaseSize({ sizeBytes, quotaBytes, isQuotaAssumed }: StoreMemb
   if (sizeBytes === undefined) return "-";
   if (quotaBytes === undefined) return formatSmallSize(sizeBytes);
   return `${formatSize(sizeBytes)} of ${formatSize(quotaBytes)}${isQuotaAssumed ? ", if the quota is the default" : ""}`;
-}
-
-function formatEpoch(epoch: Epoch | undefined): string | undefined {
-  return epoch && (epoch.hi === 0n ? `${epoch.lo}` : `${epoch.hi}.${epoch.lo}`);
 }
 
 function formatAge(seconds: number): string {

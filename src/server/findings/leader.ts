@@ -1,5 +1,5 @@
 /** The current leader, as one node sees it. */
-import { type Epoch, epochParts } from "../../lib/base/epoch.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
 import { isHostLogId } from "../../lib/base/host-log-id.ts";
 import type { ReadinessFacts } from "./facts.ts";
 
@@ -53,14 +53,4 @@ export function reaches(from: Links, node: number | undefined): boolean {
   // status has no field for the kind of log, so those nodes report a cluster ID with a fixed prefix.
   if (isHostLogId(from.clusterId)) return true;
   return from.node === node || from.peers.some((peer) => peer.node === node && peer.connected);
-}
-
-/**
- * Returns a short, readable form of an epoch, which increases with every new leader. It is the
- * ballot round in a cluster, or the number of starts of a single server.
- */
-export function epochNumber(epoch: Epoch): string {
-  const { hi, lo } = epochParts(epoch);
-  // A restored single server counts its starts in the lowest 16 bits, which are 0 in a ballot.
-  return String(hi > 0n ? hi + (lo & 0xffffn) : lo);
 }

@@ -5,7 +5,7 @@
 
 import { DURATION_BOUNDS_S, type Histogram } from "../../lib/base/measures.ts";
 import { HOUR_MS } from "../../lib/platform/format.ts";
-import { epochNumber, knownLeader } from "../findings/leader.ts";
+import { knownLeader } from "../findings/leader.ts";
 import type { ServerReadings } from "../rpc/readings.ts";
 import type { Readings } from "./metrics/series-types.ts";
 
@@ -124,7 +124,7 @@ export class StatusHistory {
   recordLeader(readings: ServerReadings, atMs: number): void {
     const leader = knownLeader(readings);
     const name = leader?.name;
-    const epoch = leader?.epoch === undefined ? undefined : epochNumber(leader.epoch);
+    const epoch = leader?.epoch?.toString();
     const last = this.#leaderships.at(-1);
     const isOngoing = last !== undefined && last.throughMs === undefined;
     // A node that starts following, or steps down, may briefly not know the epoch.

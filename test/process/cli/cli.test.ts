@@ -92,7 +92,7 @@ describe.concurrent("client commands", () => {
     expect(values.map((value) => value - (values[0] ?? 0n))).toEqual([0n, 1n, 2n]);
     expect(await jsonOf(ask("ts", "--count", "2", "--json"))).toEqual({
       timestamps: [expect.stringMatching(/^\d{18}$/), expect.stringMatching(/^\d{18}$/)],
-      epoch: { hi: "0", lo: "1" },
+      epoch: "1",
     });
   });
 
@@ -131,7 +131,7 @@ describe.concurrent("client commands", () => {
       key: "plain",
       start: "4",
       count: 2,
-      epoch: { hi: "0", lo: "1" },
+      epoch: "1",
     });
     expect(await linesOf(ask("seq", "peek", "plain"))).toEqual(["6"]);
     expect(await jsonOf(ask("seq", "peek", "plain", "--json"))).toEqual({
@@ -226,7 +226,7 @@ describe.concurrent("client commands", () => {
     const shape = {
       tsUpperBound: expect.stringMatching(/^\d{13}$/),
       expiresAtMs: expect.stringMatching(/^\d{13}$/),
-      epoch: { hi: "0", lo: "1" },
+      epoch: "1",
     };
     expect(await refusalOf(ask("lease", "acquire", "me"))).toEqual({
       code: 3,
@@ -253,7 +253,7 @@ describe.concurrent("client commands", () => {
     expect(plain).toMatch(/^\d{13}$/);
     expect(await jsonOf(ask("frontier", "--json"))).toEqual({
       frontierPhysicalMs: expect.stringMatching(/^\d{13}$/),
-      epoch: { hi: "0", lo: "1" },
+      epoch: "1",
     });
     const ms = expect.stringMatching(/^\d{13}$/);
     const node = {
@@ -262,7 +262,7 @@ describe.concurrent("client commands", () => {
       leads: true,
       version,
       serving: true,
-      epoch: { hi: "0", lo: "1" },
+      epoch: "1",
       highWaterMs: ms,
       clockMs: ms,
       wallClockMs: ms,

@@ -128,7 +128,7 @@ describe("a cluster's status", () => {
       role: "leader",
       serving: true,
       lag: "0",
-      epoch: { hi: positive, lo: `${(leader + 1) * 2 ** 16}` },
+      epoch: expect.toSatisfy((text) => BigInt(text) % 2n ** 64n === BigInt(leader + 1) << 16n),
       log: {
         role: "leader",
         leader: leader + 1,

@@ -1,5 +1,6 @@
 /** Metrics that every server reports, regardless of its driver. */
-import { epochNumber, knownLeader } from "../../findings/leader.ts";
+import { type Epoch, epochParts } from "../../../lib/base/epoch.ts";
+import { knownLeader } from "../../findings/leader.ts";
 import type { Series } from "./series-types.ts";
 
 const SEVERITY_VALUES = { note: 0, warning: 1, urgent: 2 };
@@ -43,8 +44,8 @@ export const SERVER_SERIES: readonly Series[] = [
   {
     name: "tsoracle_epoch",
     type: "gauge",
-    help: "Epoch of the current leader, which increases with every new leader; 0 if none is known.",
-    read: ({ server }) => (server.epoch === undefined ? 0 : Number(epochNumber(server.epoch))),
+    help: "A number that increases with every new leader, because a gauge cannot hold the epoch itself; 0 if none is known.",
+    read: ({ server }) => (server.epoch === undefined ? 0 : toGauge(server.epoch)),
   },
   {
     name: "tsoracle_calls_total",
@@ -237,3 +238,10 @@ export const SERVER_SERIES: readonly Series[] = [
     read: ({ server }) => server.disk?.freeBytes,
   },
 ];
+
+/** Returns the ballot's round in a cluster, or the number of starts of a single server. */
+export function toGauge(epoch: Epoch): number {
+  const { hi, lo } = epochParts(epoch);
+  // A restored single server counts its starts in the lowest 16 bits, which are 0 in a ballot.
+  return Number(hi > 0n ? hi + (lo & 0xffffn) : lo);
+}

@@ -237,7 +237,7 @@ describe.concurrent("one directory, one server", () => {
     const second = await processes.serve(directory);
     expect(await ask(second, "status", "--json")).toMatchObject({
       code: 0,
-      stdout: expect.stringContaining('"epoch":{"hi":"0","lo":"2"}'),
+      stdout: expect.stringContaining('"epoch":"2"'),
     });
     await second.stop();
   });

@@ -80,14 +80,14 @@ test("a change of leader is recorded with its start and end times", () => {
   expect(history.leaderships(START_MS + 7_000)).toEqual([
     {
       name: "node 1",
-      epoch: "7",
+      epoch: `${7n << 64n}`,
       sinceMs: START_MS,
       fromMs: START_MS,
       throughMs: START_MS + 5_000,
     },
     {
       name: "node 2",
-      epoch: "8",
+      epoch: `${8n << 64n}`,
       sinceMs: START_MS + 6_500,
       fromMs: START_MS + 6_500,
       throughMs: undefined,
@@ -130,7 +130,9 @@ test("a leader whose epoch is not known for a moment was not elected again", () 
   for (const [second, readings] of [unknown, known, unknown, known].entries()) {
     history.recordLeader(readings, START_MS + 1_000 * second);
   }
-  expect(history.leaderships(START_MS + 4_000)).toMatchObject([{ name: "node 1", epoch: "7" }]);
+  expect(history.leaderships(START_MS + 4_000)).toMatchObject([
+    { name: "node 1", epoch: `${7n << 64n}` },
+  ]);
 });
 
 test("leaderships that ended an hour ago are forgotten, and there are 200 at most", () => {

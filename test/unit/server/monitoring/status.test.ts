@@ -27,7 +27,7 @@ test("a leader shows the progress of each node", () => {
   expect(shown).toMatchObject({
     health: "degraded",
     summary: "node 1 leads, 1 of 3 in sync, no node may fail",
-    leader: { name: "node 1", endpoint: "10.0.0.1:50551", epoch: "7" },
+    leader: { name: "node 1", endpoint: "10.0.0.1:50551", epoch: `${7n << 64n}` },
   });
   expect(rowsOf(shown)).toEqual([
     "1 leader: in sync",

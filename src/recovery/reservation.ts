@@ -1,7 +1,7 @@
 /**
- * Reserves the target of an import, a restore or a move before the source is read. A directory that
- * `tsoracle init` has prepared would otherwise serve from 0 after the command has been killed, has
- * run out of memory, or has found its source damaged.
+ * Reserves the target of an import, a restore or a move before the source is read. A directory or a
+ * store that `tsoracle init` has prepared would otherwise serve from 0 after the command has been
+ * killed, has run out of memory, or has found its source damaged.
  */
 import { OracleError } from "../lib/base/errors.ts";
 import { EXIT, ExitError } from "../lib/base/exit-codes.ts";
@@ -14,6 +14,7 @@ import {
   inspectNodeDirectory,
   type NodeDirectoryKind,
 } from "../paxos/storage/offline/unformed-directory.ts";
+import { type StoreLocation, withStore } from "./state/store.ts";
 
 export interface Target {
   readonly disk: Disk;
@@ -47,6 +48,24 @@ export async function withReservation<T>(
     return await work(kind);
   } catch (error) {
     if (isMarkedHere && isRefusal(error)) await cancel(disk, directory);
+    throw error;
+  }
+}
+
+/** Like `withReservation`, for etcd and PostgreSQL. A store without a state refuses starts anyway. */
+export async function withStoreReservation<T>(
+  location: StoreLocation,
+  work: () => Promise<T>,
+): Promise<T> {
+  const isBlockedHere = await withStore(location, async (store) => {
+    const { exists, holder, tables, faults } = await store.read();
+    const couldServe = exists && holder.type === "none" && faults.length === 0;
+    return couldServe && tables.sequenceCount === 0 && store.block();
+  });
+  try {
+    return await work();
+  } catch (error) {
+    if (isBlockedHere && isRefusal(error)) await withStore(location, (store) => store.unblock());
     throw error;
   }
 }

@@ -13,7 +13,7 @@ import { Audit } from "./audit.ts";
 import { readPages } from "./contents.ts";
 import { createState } from "./creating.ts";
 import { EtcdError } from "./failures.ts";
-import { importInto } from "./importing.ts";
+import { block, importInto, unblock } from "./importing.ts";
 import { holderOf, Keys } from "./keys.ts";
 import { MemberMonitor } from "./member-monitor.ts";
 import { EtcdMembers } from "./members.ts";
@@ -98,6 +98,14 @@ export class OracleInEtcd implements EtcdAdministration {
     await this.#monitor.poll();
     await this.#monitor.checkReleases();
     return createState(this.#members, this.#keys, changes);
+  }
+
+  block(): Promise<boolean> {
+    return block({ members: this.#members, keys: this.#keys });
+  }
+
+  unblock(): Promise<void> {
+    return unblock({ members: this.#members, keys: this.#keys });
   }
 
   async merge(imported: OracleTables, options: MergeOptions): Promise<readonly OracleChange[]> {

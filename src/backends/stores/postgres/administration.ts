@@ -108,6 +108,17 @@ class OracleInPostgres implements StoreAdministration {
     return place === undefined ? "occupied" : "created";
   }
 
+  async block(): Promise<boolean> {
+    const statements = await this.#database.statements();
+    const { holder, row } = await this.#findHolder(statements);
+    if (holder.type !== "none" || row === undefined) return false;
+    return (await statements.blockForImport(row)) !== undefined;
+  }
+
+  async unblock(): Promise<void> {
+    await (await this.#database.statements()).unblock();
+  }
+
   /**
    * The import is one transaction. An earlier one blocks the servers, so that they do not serve the
    * state that an interrupted import was meant to replace.

@@ -52,6 +52,13 @@ export interface StoreAdministration {
   /** Atomically creates a state whose head has these changes, if the location is empty. */
   create(changes: readonly OracleChange[]): Promise<Created>;
   /**
+   * Keeps servers from leading until a merge succeeds or `unblock` is called. Returns false, and
+   * changes nothing, if the store has a holder.
+   */
+  block(): Promise<boolean>;
+  /** Undoes `block`. */
+  unblock(): Promise<void>;
+  /**
    * Merges a state into the stored one, and returns the changes. See `importChanges`. After a merge
    * that has failed, no server leads until one succeeds, unless the two states conflict.
    * @throws OracleError TSO_LOCKED, without changing anything, if a server is leading, or if the

@@ -1,6 +1,6 @@
 /** First starts, `tsoracle init` and interrupted imports, on a real etcd and PostgreSQL. */
 import { once } from "node:events";
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
@@ -196,6 +196,23 @@ for (const [kind, start] of [
       expect((await run("export", join(processes.directory(), "export"))).code).toBe(1);
 
       succeeded(await run(...command));
+      expect(await take(await serve())).toBe(41);
+    });
+
+    test("an import that cannot read its file blocks an initialised store, but no used one", async () => {
+      const { run, serve } = locate("truncated");
+      const file = await writeBackup(1);
+      const truncated = join(processes.directory(), "truncated");
+      writeFileSync(truncated, readFileSync(file).subarray(0, -10));
+      succeeded(await run("init"));
+      expectUsageError(await run("import", file), ["--skip"]);
+      succeeded(await run("doctor"));
+
+      expect((await run("import", truncated, "--skip", "0")).code).toBe(1);
+      expectUsageError(await run("import", file), ["--skip"]);
+      await expectBlocked(await serve());
+      succeeded(await run("import", file, "--skip", "0"));
+      expect((await run("import", truncated, "--skip", "0")).code).toBe(1);
       expect(await take(await serve())).toBe(41);
     });
 

@@ -5,6 +5,8 @@ type Sequences = ReadonlyMap<string, SequenceState>;
 
 export interface Issued {
   readonly sequences: Sequences;
+  /** The sequences that have only been created. Their first values continue an older series. */
+  readonly unused?: Sequences | undefined;
   /** The part of `sequences` that is known to come from `getSeq` or a hand-written machine. */
   readonly byOracle?: Sequences | undefined;
   /** The part of `sequences` that is known to come from the commands of defined machines. */
@@ -15,10 +17,21 @@ export interface Issued {
   readonly damage: readonly string[];
 }
 
-/** Returns the highest state of each sequence that has issued a number in any source. */
+/**
+ * Returns the highest state of each sequence that has issued a number in any source. For the other
+ * sequences, the first source counts, because a first value can be corrected: list the newest first.
+ */
 export function combineIssued(sources: readonly Issued[]): Issued {
+  const sequences = combineSequences(sources.map((source) => source.sequences));
+  const unused = new Map<string, SequenceState>();
+  for (const known of sources.flatMap((source) => [source.sequences, source.unused ?? []])) {
+    for (const [key, state] of known) {
+      if (!sequences.has(key) && !unused.has(key)) unused.set(key, state);
+    }
+  }
   return {
-    sequences: combineSequences(sources.map(({ sequences }) => sequences)),
+    sequences,
+    unused,
     byOracle: combineSequences(sources.map(({ byOracle }) => byOracle)),
     byCommands: combineSequences(sources.map(({ byCommands }) => byCommands)),
     highWater: Math.max(0, ...sources.map(({ highWater }) => highWater)),
@@ -36,6 +49,10 @@ function combineSequences(sources: readonly (Sequences | undefined)[]): Sequence
     sequences.set(key, { first, next });
   }
   return sequences;
+}
+
+export function hasIssued(sequence: SequenceState | undefined): sequence is SequenceState {
+  return sequence !== undefined && sequence.next > sequence.first;
 }
 
 /** Returns the warnings for the files that could not be read. */

@@ -1,9 +1,11 @@
 /** Turns the backup of an application into the directory of a new cluster's only node. */
 import { isDrill } from "../lib/base/drills.ts";
+import { usageError } from "../lib/base/exit-codes.ts";
 import type { ReplacingDisk } from "../lib/disk/disk.ts";
 import { nodeDisk } from "../lib/disk/node-disk.ts";
 import { guardStorage } from "../lib/disk/storage-error.ts";
 import { createLogEnd, listOriginRows, type OriginRow } from "../machine/origins.ts";
+import { isConsumer, isHold } from "../oracle/rules/lost-leases.ts";
 import { OracleTables } from "../oracle/rules/state.ts";
 import { ALONE } from "../paxos/forming/member-list.ts";
 import { buildDirectory, completeDirectory } from "../paxos/storage/offline/new-directory.ts";
@@ -38,6 +40,15 @@ export async function restoreApplication(
 ): Promise<Restored> {
   const { tables, application, archived } = backup;
   const { drill = false } = since;
+  if (archived?.lostGrants !== undefined && since.list === undefined && !drill) {
+    throw usageError(
+      `${archived.lostGrants}, so the archive lacks the numbers of getSeq since its last base backup. Put the file back, use another archive, or specify --sequences FILE with the next value of every sequence. Nothing was changed`,
+    );
+  }
+  const unusedFeatures = {
+    claims: tables.claims.count === 0 && archived?.hasOracleNumbers !== true,
+    leases: [...tables.leases()].every(({ holder }) => isHold(holder) || isConsumer(holder)),
+  };
   const restored = raiseBackup(tables, new OracleTables(), since, nowMs, {
     exportedAtMs: application.exportedAtMs,
     isFromDrill: isDrill(application.clusterId),
@@ -84,6 +95,7 @@ export async function restoreApplication(
     feeds,
     lastCommands,
     lastCommandMs: backup.lastCommandMs,
+    unusedFeatures,
     isApplication: true,
     isDrill: drill,
     skip: since.skip,

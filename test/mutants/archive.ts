@@ -376,20 +376,32 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/app/archive/writing/supplement-recorder.ts",
-        find: "if (state !== undefined) this.#raise(key, state);",
+        find: "if (state !== undefined) this.#list(key, state);",
         replace: "",
       },
     ],
     tests: supplement,
   },
   {
-    name: "supplement: a changed page is saved as it was",
+    name: "supplement: a changed sequence is not appended to the file of grants",
     breaks: ["archive"],
     edits: [
       {
         file: "src/app/archive/writing/supplement-recorder.ts",
-        find: "page.bytes = undefined;",
-        replace: "",
+        find: "this.#changed.values(), this.#listed.values()",
+        replace: "[], this.#listed.values()",
+      },
+    ],
+    tests: supplement,
+  },
+  {
+    name: "supplement: a sequence that was only created is not restored",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/reading/numbers.ts",
+        find: "if (!isKept) tables.change(",
+        replace: "if (false) tables.change(",
       },
     ],
     tests: supplement,

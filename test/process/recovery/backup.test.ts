@@ -85,7 +85,9 @@ test("a single server is restored from a backup, above what it granted later", a
   expect(report).toContain(
     '- new: "new" begins at 4\n- not in the list: "orders" continues at 3\n- raised: "invoices" from 7 to 12\n',
   );
-  expect(report).toMatch(/^- any claims made after the backup.*^- any leases: until 20\S+Z/ms);
+  expect(report).toMatch(
+    /^- any claims of sequences made after the backup.*^- any leases: until 20\S+Z/ms,
+  );
   // the same again, and further
   expect(readScreen(await restore("--sequences", records, "--skip", "10"))).toMatch(
     /"invoices" from 12 to 17\n.*"orders" from 3 to 13\n.*"new" from 4 to 14\n$/,

@@ -252,7 +252,9 @@ test("the node continues alone above all granted values, and its old files canno
   expect(report).toMatch(/^- last entry: \d+, written between 20\d\d-\S+Z and 20\d\d-\S+Z/m);
   expect(report).toMatch(/^sequences: 3 raised, 0 new;/m);
   expect(report).toMatch(/^- raised: "\w+" from \d+ to \d+/m);
-  expect(report).toMatch(/^- any claims made after the last entry.*^- any leases: until 20\S+Z/ms);
+  expect(report).toMatch(
+    /^- any claims of sequences made after the last entry.*^- any leases: until 20\S+Z/ms,
+  );
 
   const old = join(processes.directory(), "old");
   cpSync(join(dataDir(1), "before-recovery"), old, { recursive: true });

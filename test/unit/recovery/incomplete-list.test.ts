@@ -36,7 +36,11 @@ test.each<[string, Statement, RegExp]>([
   ["omits a used sequence", { list: { invoices: 21n } }, /: "credits"\./],
   ["is empty", { list: {} }, /"invoices", "credits"/],
   ["omits one, with a skip of 0", { list: { invoices: 21n }, skip: 0 }, /"credits"/],
-  ["has a last value", { list: { ...STORED, credits: 8n } }, /"credits" \(8, .* 9\)/],
+  [
+    "has a last value",
+    { list: { ...STORED, credits: 8n } },
+    /"credits" \(8, .* 9\).*reply was lost/,
+  ],
   ["has both faults", { list: { credits: 8n } }, /"invoices".*"credits" \(8, /],
 ])("a list that %s is refused until the operator accepts it", (_, statement, message) => {
   expect(() => restore(statement)).toThrow(message);

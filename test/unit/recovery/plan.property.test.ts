@@ -97,8 +97,7 @@ function checkResult(tables: OracleTables, drawn: Case): void {
 
   for (const key of KEYS) {
     const listed = options.sequences?.[key];
-    // An archive shows nothing about a sequence that has not granted a number.
-    const archived = archives.map(({ next }) => next[key]).filter((next) => next !== 0n);
+    const archived = archives.map(({ next }) => next[key]);
     const reached = [stored.next[key] ?? listed, ...archived].filter((next) => next !== undefined);
     const next = Math.max(Number(listed ?? 0), ...reached.map((at) => Number(at) + Number(skip)));
     expect(tables.sequence(key)?.next ?? 0n).toBe(BigInt(next));

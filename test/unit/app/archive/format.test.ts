@@ -7,6 +7,7 @@ import {
   decodeGrants,
   encodeBase,
 } from "../../../../src/app/archive/files/bases.ts";
+import { decodeWrites, encodeWrite } from "../../../../src/app/archive/files/grants.ts";
 import { decodeSegment, encodeRecord } from "../../../../src/app/archive/files/segments.ts";
 import { pageCodec } from "../../../../src/app/archive/files/supplement.ts";
 import { toChange } from "../../../../src/app/feed/changes.ts";
@@ -104,6 +105,20 @@ test("a range file with a supplement is read, and written identically", async ()
   expect(decodeBase(fromHex(hex))).toEqual(base);
   expect(decodeGrants(fromHex(hex))).toEqual(pages.flat());
   expect(toHex(await encode(base, pages))).toBe(hex);
+});
+
+test("a range file that needs a file of grants is read with it, and written identically", async () => {
+  const supplement = { entry: 35, handWritten: [], sequenceCount: 2, writes: 2 };
+  const base = { ...decodeBase(fromHex(readFixture("archive-range-history.hex"))), supplement };
+  const hex = readFixture("archive-range-grants.hex");
+  expect(decodeBase(fromHex(hex))).toEqual(base);
+  expect(toHex(await encode(base))).toBe(hex);
+
+  const first = [{ key: "tickets", first: 0n, next: 5n }];
+  const second = [{ key: "é", first: 2n ** 63n, next: 2n ** 63n }];
+  const grants = readFixture("archive-grants.hex");
+  expect(decodeWrites(fromHex(grants))).toEqual({ sequences: [...first, ...second], writes: 2 });
+  expect([...encodeWrite(first, 1), ...encodeWrite(second, 2)].map(toHex).join("")).toBe(grants);
 });
 
 test("the origin of a cluster is read, and written identically", () => {

@@ -72,6 +72,21 @@ test("a failing handler backs off, in its caller's context, and every node repor
   expect(problemsOf(cluster.node(2))).toBe("");
 });
 
+test("failures that a retry corrects are no problem, however many changes have one", async () => {
+  await using cluster = await start();
+  const node = cluster.node(1);
+  let calls = 0;
+  const handler = () => {
+    if (calls++ % 4 < 3) throw new Error("503");
+  };
+  node.consume("till", "tax", handler, { from: "now" });
+  await sell(node, 20);
+  while (calls < 80) {
+    await cluster.pass(50);
+    expect(problemsOf(node)).toBe("");
+  }
+});
+
 test("a lost cursor is announced, and stops the consumer until that very loss is accepted", async () => {
   await using cluster = await start();
   const node = cluster.node(1);

@@ -46,3 +46,12 @@ export function createBookkeepingRound(
   const session = { disk: clusterId, boot: 0, nonce: 0 };
   return { ...EMPTY_ROUND, batches: [{ session, waitingFrom: call.serial, calls: [call] }] };
 }
+
+/** Acknowledges the result of a bookkeeping round within that round, because it has no caller. */
+export function dropResult(round: Round): Round {
+  const batches = round.batches.flatMap((batch) => [
+    batch,
+    { ...batch, waitingFrom: batch.waitingFrom + 1, calls: [] },
+  ]);
+  return { ...round, batches };
+}

@@ -4,7 +4,11 @@
  */
 import type { Epoch } from "../../lib/base/epoch.ts";
 import type { PeerTimers } from "../../lib/platform/timers.ts";
-import { type BookkeepingWrite, createBookkeepingRound } from "../../machine/bookkeeping-round.ts";
+import {
+  type BookkeepingWrite,
+  createBookkeepingRound,
+  dropResult,
+} from "../../machine/bookkeeping-round.ts";
 import { claimRowCodec, readClaimTimes } from "../../machine/claims.ts";
 import type { Round } from "../../machine/round.ts";
 import type { MachineState } from "../../machine/state.ts";
@@ -140,13 +144,4 @@ export function readClaimStep(rows: Rows | undefined, from: string): ClaimStep {
     }
   }
   return { claims, next: from };
-}
-
-/** Acknowledges the result of a bookkeeping round within that round, because it has no caller. */
-function dropResult(round: Round): Round {
-  const batches = round.batches.flatMap((batch) => [
-    batch,
-    { ...batch, waitingFrom: batch.waitingFrom + 1, calls: [] },
-  ]);
-  return { ...round, batches };
 }

@@ -1,4 +1,5 @@
 /** The size up to which a feed grows for its consumers. */
+import { quoteOperandForShell } from "../../lib/base/shell.ts";
 import type { FeedLimit } from "../../machine/feed-draft.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 
@@ -13,5 +14,5 @@ export function createFeedLimit(
 }
 
 export function adviseRemoval(machine: string, consumer: string): string {
-  return `If no node runs it any more, call node.removeConsumer("${machine}", "${consumer}")`;
+  return `If no node runs it any more, run \`tsoracle tables remove-consumer ${machine} ${quoteOperandForShell(consumer)}\`, or call removeConsumer`;
 }

@@ -1,9 +1,11 @@
-/** Runs the reverts and corrections that arrive at the client port. */
+/** Runs the reverts, corrections and removals of consumers that arrive at the client port. */
 import { inspect } from "node:util";
 import { invalidOption, OracleError } from "../../lib/base/errors.ts";
 import type {
   CorrectRequest,
   CorrectResult,
+  RemoveConsumerRequest,
+  RemoveConsumerResult,
   RevertRequest,
   RevertResult,
 } from "../../lib/gen/tsoracle/node/v1/node.ts";
@@ -19,8 +21,13 @@ import type { RepairableMachine } from "../revert/repair.ts";
 import type { Reverts } from "../revert/reverts.ts";
 import { nameUser } from "./exposed.ts";
 
+interface ConsumingApplication {
+  /** Returns whether the consumer existed. */
+  removeConsumer(machine: string, name: string): Promise<boolean>;
+}
+
 /** A running application, as the handlers use it. */
-export interface RepairableApplication {
+export interface RepairableApplication extends ConsumingApplication {
   readonly reverts: Reverts;
   readonly corrections: Corrections;
   /** @throws OracleError TSO_INVALID_ARGUMENT if no defined machine has this name */
@@ -34,8 +41,8 @@ export interface RepairOptions {
   readonly oracle?: Omit<ListenOptions, "tls"> | undefined;
 }
 
-type Repair<Request, Result> = (
-  application: RepairableApplication,
+type Repair<Application, Request, Result> = (
+  application: Application,
   request: Request,
   user: string | undefined,
 ) => Promise<Result>;
@@ -58,28 +65,43 @@ export function createRepairHandlers(
   { archive, allowRemoteCorrections }: RepairOptions,
   findApplication: () => RepairableApplication | undefined,
 ): RepairHandlers {
-  function toHandler<Request, Result>(repair: Repair<Request, Result>) {
-    return async (request: Request, user: User) => {
-      try {
-        const application = findApplication();
-        if (application === undefined) {
-          throw new OracleError("TSO_NO_LEADER", "the node is starting");
-        }
-        return {
-          result: await repair(application, request, nameUser({ user })),
-          failure: undefined,
-        };
-      } catch (error) {
-        if (!(error instanceof OracleError)) throw error;
-        const { code, detail, refusal } = error;
-        return { result: undefined, failure: { code, detail, refusal: refusal?.code ?? "" } };
-      }
-    };
-  }
   return {
-    revert: archive === undefined ? undefined : toHandler(revert),
-    correct: allowRemoteCorrections === true ? toHandler(correct) : undefined,
+    revert: archive === undefined ? undefined : toHandler(findApplication, revert),
+    correct: allowRemoteCorrections === true ? toHandler(findApplication, correct) : undefined,
+    removeConsumer: toHandler(findApplication, removeConsumer),
   };
+}
+
+/** Embedded machines have neither reverts nor corrections. */
+export function createEmbeddedHandlers(
+  findApplication: () => ConsumingApplication | undefined,
+): RepairHandlers {
+  const handler = toHandler(findApplication, removeConsumer);
+  return { revert: undefined, correct: undefined, removeConsumer: handler };
+}
+
+function toHandler<Application, Request, Result>(
+  findApplication: () => Application | undefined,
+  repair: Repair<Application, Request, Result>,
+) {
+  return async (request: Request, user: User) => {
+    try {
+      const application = findApplication();
+      if (application === undefined) throw new OracleError("TSO_NO_LEADER", "the node is starting");
+      return { result: await repair(application, request, nameUser({ user })), failure: undefined };
+    } catch (error) {
+      if (!(error instanceof OracleError)) throw error;
+      const { code, detail, refusal } = error;
+      return { result: undefined, failure: { code, detail, refusal: refusal?.code ?? "" } };
+    }
+  };
+}
+
+async function removeConsumer(
+  application: ConsumingApplication,
+  { machine, consumer }: RemoveConsumerRequest,
+): Promise<RemoveConsumerResult> {
+  return { existed: await application.removeConsumer(machine, consumer) };
 }
 
 /** Reverts a command. The request cannot name an archive, so only the node's own is read. */

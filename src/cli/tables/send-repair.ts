@@ -57,8 +57,7 @@ export async function sendRepair<Method extends keyof typeof MESSAGES>(
         problems.push(`${endpoint} ${messages.notOffered}`);
         continue;
       }
-      const code = isErrorCode(failure.code) ? failure.code : "TSO_OUTCOME_UNKNOWN";
-      const error = errorOfCall(new OracleError(code, failure.detail), [endpoint]);
+      const error = createRepairError(failure, [endpoint]);
       if (method !== "revert" || !mayDependOnArchive(failure)) throw error;
       problems.push(error.message);
       exitCode = error.exitCode;
@@ -75,6 +74,14 @@ export async function sendRepair<Method extends keyof typeof MESSAGES>(
     }
   }
   throw new ExitError(exitCode, `${messages.failed}: ${problems.join("; ")}`);
+}
+
+export function createRepairError(
+  { code, detail }: RevertFailure,
+  endpoints: readonly string[],
+): ExitError {
+  const error = new OracleError(isErrorCode(code) ? code : "TSO_OUTCOME_UNKNOWN", detail);
+  return errorOfCall(error, endpoints);
 }
 
 function mayDependOnArchive({ code, refusal }: RevertFailure): boolean {

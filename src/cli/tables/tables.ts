@@ -16,6 +16,7 @@ import { collect } from "../options/repeats.ts";
 import { addConnectionOptions } from "../remote/connection.ts";
 import type { ChangesFlags } from "./changes.ts";
 import { addCorrect } from "./correct.ts";
+import { addRemoveConsumer } from "./remove-consumer.ts";
 import { addRevert } from "./revert.ts";
 import type { SourceFlags } from "./source.ts";
 
@@ -95,6 +96,7 @@ export function addTables(program: Command): void {
     .action(exportTable);
   addRevert(tables);
   addCorrect(tables);
+  addRemoveConsumer(tables);
   tables
     .command("changes")
     .description("list the commands in an archive, or the versions of one row")

@@ -51,6 +51,7 @@ export interface AdminMessages {
   readonly copyState: Exchange<node.CopyStateRequest, node.CopyStateResponse>;
   readonly revert: Exchange<node.RevertRequest, node.RevertResponse>;
   readonly correct: Exchange<node.CorrectRequest, node.CorrectResponse>;
+  readonly removeConsumer: Exchange<node.RemoveConsumerRequest, node.RemoveConsumerResponse>;
   readonly initSeq: Exchange<node.InitSeqRequest, node.InitSeqResponse>;
   /** InitSeq with retries, for a caller that reads the sequence after a refusal. */
   readonly ensureSeq: AdminMessages["initSeq"];

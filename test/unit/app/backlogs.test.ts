@@ -29,7 +29,9 @@ type Name = keyof typeof machines;
 
 const REFUSED = {
   code: "TSO_OVERLOADED",
-  message: expect.stringMatching(/consumer email has \d+ bytes.*200000.*removeConsumer/),
+  message: expect.stringMatching(
+    /consumer email has \d+ bytes.*200000.*tables remove-consumer shop email/,
+  ),
 };
 
 const statusOf = (node: Node) => node.status().machines.find(({ name }) => name === "shop");
@@ -269,7 +271,7 @@ describe("a handler's own command", () => {
     await first.consumer.close();
     await run.fill();
     await node.machines.other.sell(1);
-    await cluster.pass(2_000);
+    await cluster.pass(8_000);
     expect(problemsOf(node)).toMatch(/machine other cannot continue: .*machine shop accepts no/);
   });
 

@@ -54,6 +54,7 @@ const METHODS: Readonly<Record<string, Row>> = {
   },
   CopyState: { rule: "admin", allowed: ["operator"] },
   Correct: { rule: "admin", allowed: ["operator"] },
+  RemoveConsumer: { rule: "admin", allowed: ["operator"] },
   Revert: { rule: "admin", allowed: ["operator"] },
   PeekSeq: { rule: "read", allowed: READERS, request: () => ({ key: KEY }) },
   ListClaims: { rule: "read", allowed: READERS, request: () => ({ key: KEY }) },

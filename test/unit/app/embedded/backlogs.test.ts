@@ -36,7 +36,7 @@ test("a stalled consumer is reported, stops commands at 64 MiB, and can still ca
   await put(31);
   await expect(put(0)).rejects.toMatchObject({
     code: "TSO_OVERLOADED",
-    message: expect.stringMatching(/consumer publisher .*removeConsumer/),
+    message: expect.stringMatching(/consumer publisher .*tables remove-consumer \w+ publisher/),
   });
   isDown = false;
   await pods.pass(5_000);

@@ -768,6 +768,21 @@ export interface CorrectResult {
   cursor: string;
 }
 
+export interface RemoveConsumerRequest {
+  machine: string;
+  consumer: string;
+}
+
+/** Both fields are absent if the server does not run an application. */
+export interface RemoveConsumerResponse {
+  result: RemoveConsumerResult | undefined;
+  failure: RevertFailure | undefined;
+}
+
+export interface RemoveConsumerResult {
+  existed: boolean;
+}
+
 function createBaseEpoch(): Epoch {
   return { hi: 0n, lo: 0n };
 }
@@ -5698,6 +5713,166 @@ export const CorrectResult: MessageFns<CorrectResult> = {
   },
 };
 
+function createBaseRemoveConsumerRequest(): RemoveConsumerRequest {
+  return { machine: "", consumer: "" };
+}
+
+export const RemoveConsumerRequest: MessageFns<RemoveConsumerRequest> = {
+  encode(message: RemoveConsumerRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.machine !== "") {
+      writer.uint32(10).string(message.machine);
+    }
+    if (message.consumer !== "") {
+      writer.uint32(18).string(message.consumer);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveConsumerRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveConsumerRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.machine = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.consumer = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseRemoveConsumerResponse(): RemoveConsumerResponse {
+  return { result: undefined, failure: undefined };
+}
+
+export const RemoveConsumerResponse: MessageFns<RemoveConsumerResponse> = {
+  encode(message: RemoveConsumerResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.result !== undefined) {
+      RemoveConsumerResult.encode(message.result, writer.uint32(10).fork()).join();
+    }
+    if (message.failure !== undefined) {
+      RevertFailure.encode(message.failure, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveConsumerResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveConsumerResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.result = RemoveConsumerResult.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.failure = RevertFailure.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseRemoveConsumerResult(): RemoveConsumerResult {
+  return { existed: false };
+}
+
+export const RemoveConsumerResult: MessageFns<RemoveConsumerResult> = {
+  encode(message: RemoveConsumerResult, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.existed !== false) {
+      writer.uint32(8).bool(message.existed);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveConsumerResult {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveConsumerResult();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.existed = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
 export type NodeServiceDefinition = typeof NodeServiceDefinition;
 export const NodeServiceDefinition = {
   name: "NodeService",
@@ -5866,6 +6041,15 @@ export const NodeServiceDefinition = {
       requestType: CorrectRequest as typeof CorrectRequest,
       requestStream: false,
       responseType: CorrectResponse as typeof CorrectResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Deletes the cursor of a consumer that no node runs any more, also that of a retired machine. */
+    removeConsumer: {
+      name: "RemoveConsumer",
+      requestType: RemoveConsumerRequest as typeof RemoveConsumerRequest,
+      requestStream: false,
+      responseType: RemoveConsumerResponse as typeof RemoveConsumerResponse,
       responseStream: false,
       options: {},
     },

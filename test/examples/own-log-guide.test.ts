@@ -1,12 +1,15 @@
 /** Follows the guides to `embedMachines`, with their samples and the example service. */
 import assert from "node:assert/strict";
 import { EventEmitter } from "node:events";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { afterEach, expect, onTestFinished, test } from "vitest";
 import { defineMachine, embedMachines, table } from "../../src/app/index.ts";
 import type { Relay } from "../../src/log.ts";
 import { readFile } from "../support/manual.ts";
 import { LOG_SCHEMA } from "../support/postgres/log-schema.ts";
 import { PostgresServer } from "../support/postgres/postgres-server.ts";
+import { Books } from "../support/processes/books.ts";
 import {
   edit,
   readFragment,
@@ -21,6 +24,7 @@ import {
 import { AdapterCluster } from "../support/stream-adapter.ts";
 import { isMissing } from "../support/tools.ts";
 import { until } from "../support/until.ts";
+import { FaultProxy } from "../support/wire/fault-proxy.ts";
 
 const GUIDE = "guides/your-own-log";
 const EXAMPLE = "examples/own-log-service";
@@ -41,42 +45,65 @@ test("the guide shows the example's machine and its start", () => {
   expect(SERVICE).toContain(readFragment(GUIDE, "await openHostLog"));
 });
 
-test.skipIf(isMissing("postgres"))("invoices survive a kill, an edit and a lost log", async () => {
-  const { project, start, request, loseLog, putBack } = await prepareTrial();
-  let first = await start(1, SERVICE, "--init");
-  expect(await request(1, "/favicon.ico", "GET")).toBe("status 404");
-  expect(await request(1, "/invoices/crawled", "GET")).toBe("status 404");
-  expect(await request(1, "/invoices/order-1")).toBe("1");
-  const second = await start(2, SERVICE);
-  expect(await request(2, "/invoices/order-1")).toBe("1");
-  await expect.poll(() => first.stdout + second.stdout).toContain("invoice 1 for order-1");
-  await first.kill();
-  expect(await request(2, "/invoices/order-2")).toBe("2");
-  await expect.poll(() => second.stdout).toContain("published invoice 2 for order-2");
+const LIFE = { timeout: 300_000, skip: isMissing("postgres") };
 
+test("the service survives restarts, a lost disk and the loss of its log", LIFE, async () => {
+  const trial = await prepareTrial({ isProduction: true });
+  const { project, postgres, request, loseLog, putBack } = trial;
+  const nodes = new Map<number, Running>();
+  async function deploy(id: number, source = SERVICE, ...args: string[]): Promise<void> {
+    const old = nodes.get(id);
+    if (old?.isOver === false) expect(await old.stop()).toMatchObject({ code: 0 });
+    nodes.set(id, await trial.start(id, addMonitoring(source, id), ...args));
+  }
+  let caller = 1;
+  const books = new Books(1, (order) => request(caller, `/invoices/${order}`));
+  await deploy(1, SERVICE, "--init");
+  expect(await request(1, "/invoices/crawled", "GET")).toBe("status 404");
+  await books.audit();
+  await expectMonitored(project);
+  expect(await nodes.get(1)?.stop()).toMatchObject({ code: 0 });
+  for (const id of [1, 2]) await deploy(id);
+  await books.audit();
+  await nodes.get(1)?.kill();
+  caller = 2;
+  await books.audit();
+  await expect.poll(() => nodes.get(2)?.stdout).toContain("published invoice 3 for shop-3");
+
+  // Patroni restarts a sole server as a standby, and then promotes it.
+  await postgres.stop();
+  writeFileSync(join(postgres.directory, "standby.signal"), "");
+  await postgres.start();
+  await postgres.promote();
+  const recorded = "SELECT FROM snapshots WHERE encode(bytes, 'escape') LIKE '%/00000002'";
+  await expect.poll(() => postgres.sql(recorded), { timeout: 60_000 }).toHaveLength(1);
   const [, rule] = /```ts\n([^`]+)```/.exec(EXERCISES) ?? [];
   assert(rule, "the example's README has a rule to deploy");
   project.write("billing.mts", edit(MACHINE, /issue\(.*/, `$&${rule}`));
-  first = await start(1, SERVICE);
-  expect(await second.stop()).toMatchObject({ code: 0 });
-  expect(await request(1, "/invoices/order-1")).toBe("1");
-  expect(await request(1, "/invoices/order-3")).toBe("status 409");
-  expect(await request(1, "/invoices/shop-3")).toBe("3");
+  for (const id of [1, 2]) await deploy(id);
+  expect(await request(1, "/invoices/order-1")).toBe("status 409");
+  await books.audit();
+
+  const standby = await postgres.replica({ isSynchronous: true });
+  onTestFinished(() => standby.close());
+  await books.audit();
+  await trial.failOver(standby);
+  await books.audit();
 
   await project.run(BACKUP, ["billing.backup"]);
-  expect(await request(1, "/invoices/shop-4")).toBe("4");
-  await first.stop();
+  const lost = await books.issueAfterBackup();
+  for (const node of nodes.values()) await node.stop();
   await loseLog();
-  await project.run(RECOVERY, ["billing.backup", "5"]);
-  expect(await putBack("shop-3,3", "shop-4,4")).toMatchObject({
+  await project.run(RECOVERY, ["billing.backup", `${books.next}`]);
+  expect(await putBack("shop-3,3", `${lost},7`)).toMatchObject({
     code: 0,
     stdout: "numbers without an invoice: 0\n",
   });
-  first = await start(1, renamePublisher());
-  expect(await request(1, "/invoices/shop-3")).toBe("3");
-  expect(await request(1, "/invoices/shop-5")).toBe("5");
-  expect(await request(1, "/invoices/shop-4")).toBe("4");
-  await expect.poll(() => listPublished(first)).toEqual([1, 2, 3, 4, 5]);
+  await deploy(2, renamePublisher());
+  await books.audit();
+  expect(await request(2, `/invoices/${lost}`)).toBe("7");
+  const published = () => listPublished(nodes.get(2) ?? assert.fail());
+  await expect.poll(published).toEqual([1, 2, 3, 4, 5, 6, 7, 8]);
 });
 
 test.skipIf(isMissing("postgres"))("no mistake in putting rows back repeats a number", async () => {
@@ -150,32 +177,6 @@ test.skipIf(isMissing("postgres"))("no caller keeps the service from ending", as
   await expectEndsDespiteStalledRequest(sample);
 });
 
-test.skipIf(isMissing("postgres"))("a monitored node recovers from its snapshot", async () => {
-  const { project, start, request, loseLog } = await prepareTrial();
-  const ports = edit(readFragment(GUIDE, "endpointOf"), /\$\{9000 \+ node\}/, "9001");
-  const monitored = `import { serveMonitoring } from "tsoracle/monitoring";
-    ${edit(SERVICE, /const app = .*/, ports)}`;
-  const node = await start(1, monitored, "--init");
-  expect(await request(1, "/invoices/order-1")).toBe("1");
-  expect(await project.command("status --endpoints 127.0.0.1:7001")).toContain("publisher");
-  for (const [command, advice] of [
-    ["backup oracle.backup", "log.backup()"],
-    ["call ledger issue 1", "embedMachines"],
-    ["tables list", "app.read()"],
-    ["admin members", "log.lead()"],
-  ]) {
-    await expect(project.command(`${command} --endpoints 127.0.0.1:7001`)).rejects.toThrow(advice);
-  }
-  expect((await fetch(await project.localize("http://127.0.0.1:9001/metrics"))).status).toBe(200);
-  expect(await node.stop()).toMatchObject({ code: 0 });
-
-  await project.run(SAVE_SNAPSHOT);
-  await loseLog();
-  await project.run(RECOVERY, ["newest.snapshot", "2"]);
-  await start(1, SERVICE);
-  expect(await request(1, "/invoices/order-2")).toBe("2");
-});
-
 test.skipIf(isMissing("postgres"))("a running node saves the only copy of the state", async () => {
   const { project, postgres, start, request, loseLog } = await prepareTrial();
   const node = await start(1, SERVICE, "--init");
@@ -242,12 +243,18 @@ test("the Raft guide's relay carries calls through lost messages and a leader ch
 });
 
 /** Carries out the guide's steps up to the first start. */
-async function prepareTrial() {
+async function prepareTrial({ isProduction = false } = {}) {
   const project = new SampleProject(processes);
   const postgres = await PostgresServer.start();
   onTestFinished(() => postgres.close());
   await postgres.sql(LOG_SCHEMA);
-  let settings = edit(SETTINGS, /postgres:\/\/[^"]+/, postgres.url);
+  let primary = postgres;
+  // The address follows the primary.
+  const proxy = await FaultProxy.start(postgres.address);
+  onTestFinished(() => proxy.close());
+  const url = postgres.url.replace(postgres.address, proxy.address);
+  let settings = edit(SETTINGS, /postgres:\/\/[^"]+/, url);
+  if (isProduction) settings = edit(settings, /table: /, "deletesEntries: true, $&");
   settings = edit(settings, /8000 \+ node/, "Number(process.env.PORT)");
   project.write("settings.mts", settings);
   project.write("billing.mts", MACHINE);
@@ -270,10 +277,17 @@ async function prepareTrial() {
     });
   }
 
+  async function failOver(standby: PostgresServer): Promise<void> {
+    await primary.stop();
+    await standby.promote();
+    primary = standby;
+    proxy.open(standby.address);
+  }
+
   async function loseLog(): Promise<void> {
     const [, statements] = /```sql\n([^`]+)```/.exec(EXERCISES) ?? [];
     assert(statements, "the example's README has the SQL of its rehearsal");
-    await postgres.sql(statements);
+    await primary.sql(statements);
     useSnapshots("snapshots_2");
   }
 
@@ -286,7 +300,29 @@ async function prepareTrial() {
     return (await project.start(PUT_BACK, ["received.csv"])).ended;
   }
 
-  return { project, postgres, settings, start, request, loseLog, useSnapshots, putBack };
+  return { project, postgres, settings, start, request, failOver, loseLog, useSnapshots, putBack };
+}
+
+/** Returns the service with the ports of "Monitor the log". */
+function addMonitoring(source: string, id: number): string {
+  const ports = edit(readFragment(GUIDE, "endpointOf"), /\$\{9000 \+ node\}/, `900${id}`);
+  return `import { serveMonitoring } from "tsoracle/monitoring";
+    ${edit(source, /const app = .*/, ports)}`;
+}
+
+/** Checks the ports of node 1, and that each command which they do not serve names the way. */
+async function expectMonitored(project: SampleProject): Promise<void> {
+  expect(await project.command("status --endpoints 127.0.0.1:7001")).toContain("publisher");
+  for (const [command, advice] of [
+    ["backup oracle.backup", "log.backup()"],
+    ["call ledger issue 1", "embedMachines"],
+    ["tables list", "app.read()"],
+    ["tables remove-consumer ledger publisher", "TSO_LEASE_HELD"],
+    ["admin members", "log.lead()"],
+  ]) {
+    await expect(project.command(`${command} --endpoints 127.0.0.1:7001`)).rejects.toThrow(advice);
+  }
+  expect((await fetch(await project.localize("http://127.0.0.1:9001/metrics"))).status).toBe(200);
 }
 
 /** Returns the service after the edit that makes it publish every invoice again. */

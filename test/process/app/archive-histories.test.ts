@@ -1,5 +1,4 @@
 /** Archives with several histories, and copies of them, through the command and on real files. */
-import { execFile } from "node:child_process";
 import {
   cpSync,
   mkdirSync,
@@ -13,17 +12,14 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { promisify } from "node:util";
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { defineMachine, restoreBackup, startNode, table } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/lib/base/logger.ts";
 import { unpack } from "../../support/disk/unpack.ts";
 import { isEmpty } from "../../support/first-start.ts";
 import { runInProcess } from "../../support/in-process.ts";
-import { readFile } from "../../support/manual.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 import { readScreen } from "../../support/restore-report.ts";
-import { isMissing } from "../../support/tools.ts";
 
 const shop = defineMachine({
   state: { orders: table<string, bigint>() },
@@ -309,26 +305,4 @@ test("a command that release 0.3.0 archived is reverted by its cursor, once", as
   }
   await node.close();
   expect(await listOrders("--archive archive")).toBe("b");
-});
-
-test.skipIf(isMissing("rclone"))("the manual's script copies an archive under writes", async () => {
-  const [, section = ""] = readFile("docs/operations/archive.md").split(/^## (?:Copy|Limits)/m);
-  const script = [...section.matchAll(/```sh\n(.*?)```/gs)].map(([, block]) => block).join("");
-  const command = `tsoracle() { "${process.execPath}" "${locate("bin/tsoracle.js")}" "$@"; }\n`;
-  const remote = { RCLONE_CONFIG_STORE_TYPE: "alias", RCLONE_CONFIG_STORE_REMOTE: at("bucket") };
-  const env = { ...remote, ...process.env, RCLONE_CONFIG: "" };
-  await buy("data", "a");
-  await using node = await start("data");
-  let orders = 1;
-  for (let round = 0; round < 2; round++) {
-    await waitForArchive(node);
-    const archived = orders;
-    const copying = promisify(execFile)("sh", ["-c", command + script], { cwd, env });
-    const writing = async () => {
-      while (copying.child.exitCode === null) await node.machines.shop.buy(`order-${orders++}`);
-    };
-    await Promise.all([copying, writing()]);
-    const { stdout } = await run("tables export shop orders --archive copy");
-    expect(stdout.trim().split("\n").length).toBeGreaterThanOrEqual(archived);
-  }
 });

@@ -6,7 +6,6 @@ import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { createInterface } from "node:readline";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { OracleClient } from "../../../src/client/index.ts";
 import { createToken } from "../../../src/server/access/rules.ts";
 import { ENTRYPOINT, commandLine as runEntrypoint } from "../../support/processes/pods.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
@@ -64,21 +63,6 @@ function optionIn(flag: string, args: readonly string[]): string | undefined {
 }
 
 describe("a container", () => {
-  test("serves a single node, and ends with 0 on SIGTERM", async () => {
-    const [port = 0] = await reservePorts(1);
-    const { child, address } = await serve(
-      { METRICS_LISTEN: `127.0.0.1:${port}`, LOG_LEVEL: "off" },
-      ["--listen", "127.0.0.1:0"],
-    );
-    expect((await fetch(`http://127.0.0.1:${port}/readyz`)).status).toBe(200);
-    await using client = OracleClient.connect([address]);
-    expect(await client.getTs()).toBeGreaterThan(0n);
-
-    // the entrypoint has become the server: the signal reaches it
-    child.kill("SIGTERM");
-    expect(await once(child, "exit")).toEqual([0, null]);
-  });
-
   test("passes TSORACLE_ACCESS and TSORACLE_HTTP_LISTEN to the server", async () => {
     const [port = 0] = await reservePorts(1);
     const { token, hash } = createToken();

@@ -38,7 +38,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/app/archive/planning/plan.ts",
-        find: "combineIssued(facts.issued)",
+        find: "combineIssued(sources)",
         replace: "combineIssued([])",
       },
     ],

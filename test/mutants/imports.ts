@@ -46,12 +46,17 @@ export const IMPORT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "import: an initialised directory is not reserved",
-    edits: [{ file: RESERVATION, find: "sequenceCount === 0", replace: "false" }],
+    edits: [{ file: RESERVATION, find: "(sequenceCount === 0)", replace: "(false)" }],
     tests,
   },
   {
+    name: "import: an initialised store is not reserved",
+    edits: [{ file: RESERVATION, find: "store.block()", replace: "false" }],
+    tests: ["test/process/backends/stores/first-start.test.ts"],
+  },
+  {
     name: "import: a server with sequences is blocked",
-    edits: [{ file: RESERVATION, find: "sequenceCount === 0", replace: "true" }],
+    edits: [{ file: RESERVATION, find: "(sequenceCount === 0)", replace: "(true)" }],
     tests,
   },
   {
@@ -61,7 +66,9 @@ export const IMPORT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "import: a damaged source lifts the reservation",
-    edits: [{ file: RESERVATION, find: " && isRefusal(error)", replace: "" }],
+    edits: [
+      { file: RESERVATION, find: "isMarkedHere && isRefusal(error)", replace: "isMarkedHere" },
+    ],
     tests,
   },
   {

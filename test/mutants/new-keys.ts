@@ -18,8 +18,8 @@ const RESERVATION_BUGS: Readonly<Record<string, Edit>> = {
   },
   "a host's log has none": {
     file: "src/app/embedded/start.ts",
-    find: "logStatus, reservers }",
-    replace: "logStatus }",
+    find: "logStatus, reservers,",
+    replace: "logStatus,",
   },
   "a command in flight has none": { file: RESERVATIONS, find: "expected.add(key);", replace: ";" },
   "a waiting request follows the first command": {

@@ -195,12 +195,12 @@ test.for([
 });
 
 test("a folder that has more than the record still blocks a data directory", async () => {
-  const env = { XDG_STATE_HOME: join(first, "state") };
+  const env = { XDG_STATE_HOME: join(first, "xdg") };
   await take(start(first, ["--state-dir", first, "--init"], env));
-  writeFileSync(join(first, "state/tsoracle/ENGINE"), "");
+  writeFileSync(join(first, "xdg/tsoracle/ENGINE"), "");
   const { code, stderr } = await runInProcess(["doctor", "--data-dir", first]);
   expect(code).not.toBe(0);
-  expect(stderr).toContain(join(first, "state"));
+  expect(stderr).toContain(join(first, "xdg"));
 });
 
 test("the record is bounded, forgets sequences last, and is checked without a lock", async () => {

@@ -7,7 +7,7 @@ import { OracleError } from "../../../lib/base/errors.ts";
 import { quoteForShell } from "../../../lib/base/shell.ts";
 import { type DirectoryLock, type Disk, listIfExists } from "../../../lib/disk/disk.ts";
 import { holdFlock } from "../../../lib/disk/flock.ts";
-import { damaged } from "../../../lib/disk/recovery.ts";
+import { damaged, holdsOnlyRecord } from "../../../lib/disk/recovery.ts";
 import { guardStorage } from "../../../lib/disk/storage-error.ts";
 import type { OracleTables } from "../../rules/state.ts";
 import { decodeDense, decodeLeases, decodeState } from "./format.ts";
@@ -58,7 +58,9 @@ export interface Found {
  */
 export async function findRustDirectory(disk: Disk, directory: string): Promise<Found> {
   return guardStorage(directory, async () => {
-    const names = await listIfExists(disk, directory);
+    const listed = await listIfExists(disk, directory);
+    const isRecord = listed.includes(STATE) && (await holdsOnlyRecord(disk, directory, STATE));
+    const names = isRecord ? listed.filter((name) => name !== STATE) : listed;
     const left = FILES.filter((name) => name !== STATE && names.includes(name));
     if (!names.some((name) => NAMES.has(name))) return { stage: "absent", left };
     const hasJournal = names.some((name) => name.endsWith(".seg"));

@@ -157,15 +157,10 @@ test("import restores all machines, and invalid requests change nothing", async 
     expect((await runInProcess(args)).code).toBe(2);
   }
   const unused = `127.0.0.1:${await reservePorts(1)}`;
-  for (const target of [
-    ["--endpoints", unused],
-    ["--etcd-endpoints", unused, "--skip", "1"],
-  ]) {
-    expect(await runInProcess(["import", file, ...target])).toMatchObject({
-      code: 2,
-      stderr: expect.stringContaining("ledger, notes"),
-    });
-  }
+  expect(await runInProcess(["import", file, "--endpoints", unused])).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining("ledger, notes"),
+  });
   expect(readdirSync(path(""), { recursive: true }).sort()).toEqual(before);
 
   const imported = await runInProcess(["import", file, "--data-dir", directory, "--skip", "10"]);

@@ -7,6 +7,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { NoData } from "../../../../src/lib/base/first-start.ts";
 import { OracleTables } from "../../../../src/oracle/rules/state.ts";
 import { expectUsageError, runInProcess } from "../../../support/in-process.ts";
+import { ROOT } from "../../../support/manual.ts";
 import { backupOf } from "../../../support/oracle/backup.ts";
 import { reservePort } from "../../../support/processes/ports.ts";
 import {
@@ -205,7 +206,8 @@ for (const [kind, start] of [
       const truncated = join(processes.directory(), "truncated");
       writeFileSync(truncated, readFileSync(file).subarray(0, -10));
       succeeded(await run("init"));
-      expectUsageError(await run("import", file), ["--skip"]);
+      const application = join(ROOT, "test/fixtures/released/application-110/application.backup");
+      expectUsageError(await run("import", application, "--skip", "1"), ["--data-dir"]);
       succeeded(await run("doctor"));
 
       expect((await run("import", truncated, "--skip", "0")).code).toBe(1);

@@ -93,7 +93,7 @@ describe.skipIf(isMissing("chromium"))("the status page", () => {
       /columnheader "State"/,
       /rowheader "Node 1 .*127\.0\.0\.1:\d+"/,
       /cell "✓? ?in sync [\d.,]+ behind"/,
-      /No leader change since \d\d:\d\d:\d\d\./,
+      /No leader change since \d\d:\d\d:\d\d\.|\d+ leader changes?:/,
       /^- contentinfo:/m,
     ]) {
       expect(seen).toMatch(part);

@@ -125,6 +125,13 @@ property(
   { runs: 1_500 },
 );
 
+test("a claim that is shortened for its message does not end with a part of its password", async () => {
+  const claim = `http://root:${MARK}${"x".repeat(400)}${MARK}@${ADDRESS}`;
+  const output = await run(["call", "1", "1", "--claim", claim]);
+  expect(output).toContain("TSO_INVALID_ARGUMENT");
+  expect(output).not.toContain(MARK);
+});
+
 property(
   "no command prints a secret that is its first word, or in a file of the wrong kind",
   fc.property(secretValue, password, async (value, secret) => {

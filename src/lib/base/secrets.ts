@@ -48,6 +48,11 @@ export function hideInValue(value: string): string {
   return hideSecrets(value, [value]);
 }
 
+/** Whether a message must not show the end of `value` alone, in which no secret can be recognised. */
+export function mayHaveSecret(value: string): boolean {
+  return /@|password ?=/i.test(value);
+}
+
 /** Splits a list at commas. One with a login, which no address has, stays whole for its error. */
 export function splitAddresses(list: string): readonly string[] {
   return list.includes("@") ? [list] : list.split(",");

@@ -1,4 +1,5 @@
 /** The characters that let two sequence keys look alike, and an index of the keys that have them. */
+import { mayHaveSecret } from "../../lib/base/secrets.ts";
 
 /** Joiners, variation selectors and direction marks are absent, because ordinary text has them. */
 const INVISIBLE = /[\p{Cc}\u200b\ufeff]/gu;
@@ -42,5 +43,6 @@ export function quoteKey(key: string): string {
     (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
   );
   if (quoted.length <= 2 * SHOWN_END) return quoted;
-  return `${quoted.slice(0, SHOWN_END)}...${quoted.slice(-SHOWN_END)}`.toWellFormed();
+  const end = mayHaveSecret(key) ? '"' : quoted.slice(-SHOWN_END);
+  return `${quoted.slice(0, SHOWN_END)}...${end}`.toWellFormed();
 }

@@ -43,7 +43,7 @@ async function startFull(shape: string) {
 }
 
 test.each(isNightly ? ["small", "large", "tuple"] : ["large"])(
-  "nodes that are full of %s rows keep serving, also through oversized commands and rewrites",
+  "nodes that are full of %s rows keep serving",
   async (shape) => {
     const { nodes, start, call, expectAll, count } = await startFull(shape);
     // Node 1 restarts from the snapshot of its backup, and the others replay their logs.
@@ -57,14 +57,16 @@ test.each(isNightly ? ["small", "large", "tuple"] : ["large"])(
       expect(await call(nodes[1], action)).toBe("done");
     }
     await expectAll("count", count);
-    if (shape !== "large") return;
-
-    await expectAll("flood", expect.stringMatching(/^TSO_LIMIT_REACHED.*fewer rows/));
-    const [rewritten] = await Promise.all([call(nodes[0], "rewrite"), expectAll("backup", "done")]);
-    expect(rewritten).toBe("done");
-    await expectAll("count", count);
   },
 );
+
+test("full nodes survive oversized commands, and rewrites during snapshots", async () => {
+  const { nodes, call, expectAll, count } = await startFull("large");
+  await expectAll("flood", expect.stringMatching(/^TSO_LIMIT_REACHED.*fewer rows/));
+  const [rewritten] = await Promise.all([call(nodes[0], "rewrite"), expectAll("backup", "done")]);
+  expect(rewritten).toBe("done");
+  await expectAll("count", count);
+});
 
 test("a node without room for a snapshot names the heap with which it starts", async () => {
   const { nodes, start, call } = await startFull("large");

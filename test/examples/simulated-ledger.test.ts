@@ -8,7 +8,7 @@ import { Processes } from "../support/processes/server-process.ts";
 import { nightlyOnly } from "../support/seeds.ts";
 
 const LEDGER = findSample("docs/guides/state-machine.md", "// invoices.mts");
-const SIMULATION = findSample("docs/guides/simulation.md", "./invoices.mjs");
+const SIMULATION = findSample("docs/guides/simulation.md", "./invoices.mts");
 const RUNS = "numRuns: 20,";
 const RETRY = "if (existing !== undefined) return encode(existing);";
 const STORE = "this.invoices.set(orderId, invoice);";

@@ -44,7 +44,7 @@ const RUNS_WHILE_UNPROVEN = 60;
  * ```ts
  * import * as fc from "fast-check";
  * import { checkFailovers } from "tsoracle/testing";
- * import { ledger } from "./invoicing.mjs"; // the example of defineMachine
+ * import { ledger } from "./invoicing.mts"; // the example of defineMachine
  *
  * await checkFailovers(ledger, {
  *   commands: { issue: ({ id }) => fc.constant(id) },

@@ -147,7 +147,7 @@ test("a renamed consumer waits, and only one that no node runs can be removed", 
   await consumer.close();
   await sell(old, 1);
   await cluster.pass(301_000);
-  expect(problemsOf(old)).toContain('removeConsumer("till", "email")');
+  expect(problemsOf(old)).toContain("tsoracle tables remove-consumer till email");
   expect(await old.removeConsumer("till", "email")).toBe(true);
   expect(await old.removeConsumer("till", "email")).toBe(false);
   expect(problemsOf(old)).toBe("");

@@ -591,7 +591,7 @@ const FORMATS: Readonly<Record<string, Rows>> = {
     "list of sequences": {
       value: [{ line: 1, key: "é\t\\", next: 42n }],
       write: () => `${sequenceLine("é\t\\", 7n, 42n)}\n`,
-      read: (frozen) => readSequenceLines("list", frozen).sequences,
+      read: (frozen) => readSequenceLines("list", frozen, "next").sequences,
     },
     ...rows(textOf, (frozen) => readLostRequest(textIn(frozen)), {
       "claim of a lost request": {

@@ -61,7 +61,7 @@ property(
         sequenceLine(key, first, first + granted, index === 0),
       );
       const expected = sequences.map(([key, first, granted]) => [key, first + granted]);
-      expect(read(`${lines.join("\n")}\n`)).toEqual(expected);
+      expect(read(`${lines.join("\n")}\n`, "next")).toEqual(expected);
       const keys = readKeyLines("FILE", utf8(`${lines.join("\n")}\n`));
       expect(keys.map(({ key }) => key)).toEqual(sequences.map(([key]) => key));
     },
@@ -70,7 +70,7 @@ property(
 
 test("control codes are escaped, and are also read as 0.11.0 listed them", () => {
   expect(sequenceLine("a\u001b\u009b\\u001b", 0n, 7n)).toBe("a\\u001b\\u009b\\\\u001b\t0\t7");
-  expect(read("a\u001b\0\\\\u001b\t0\t7\n")).toEqual([["a\u001b\0\\u001b", 7n]]);
+  expect(read("a\u001b\0\\\\u001b\t0\t7\n", "next")).toEqual([["a\u001b\0\\u001b", 7n]]);
   expect(refusal("a\\u0041\t0\t7\n")).toContain("is not a valid escape");
 });
 
@@ -81,7 +81,7 @@ test("a key without special characters is written as it is", () => {
 
 test("a quotation mark that begins a key is escaped, and one that begins a claim is not", () => {
   expect(sequenceLine('"a"', 0n, 7n)).toBe('\\"a"\t0\t7');
-  expect(read('\\"a"\t0\t7\n')).toEqual([['"a"', 7n]]);
+  expect(read('\\"a"\t0\t7\n', "next")).toEqual([['"a"', 7n]]);
   expect(claimLine('"a"', 0n, 7n, true)).toBe('"a"\t0\t7');
 });
 
@@ -110,13 +110,17 @@ describe("common file variants are read:", () => {
   });
 
   test("a list that the first release may have written is reported, with the remedy", () => {
-    const { notes } = readSequenceLines("FILE", utf8("a\\\\new\t0\t1\nCORP\\tom\t0\t500\n"));
+    const { notes } = readSequenceLines(
+      "FILE",
+      utf8("a\\\\new\t0\t1\nCORP\\tom\t0\t500\n"),
+      "next",
+    );
     expect(notes).toEqual([expect.stringMatching(/on line 2. The first release .* double them$/)]);
   });
 
   test("a key that begins with a byte order mark, in the first line of a list", () => {
     const line = sequenceLine("\ufeffa", 0n, 5n, true);
-    expect(read(`${line}\n`)).toEqual([["\ufeffa", 5n]]);
+    expect(read(`${line}\n`, "next")).toEqual([["\ufeffa", 5n]]);
   });
 });
 

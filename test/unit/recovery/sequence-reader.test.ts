@@ -210,8 +210,9 @@ describe("whether values are last or next", () => {
     },
   );
 
-  test("follows from the format of seq list, unless --values says that a query wrote it", () => {
-    expect([nextOf("a\t1\t412\r\n"), nextOf("a\t1\t412\n", "last")]).toEqual([412n, 413n]);
+  test("does not follow from the format of seq list, which a query can write too", () => {
+    expect(() => nextOf("a\t1\t412\n")).toThrow(/--values last.*--values next/);
+    expect([nextOf("a\t1\t412\r\n", "next"), nextOf("a\t1\t412\n", "last")]).toEqual([412n, 413n]);
     expect(() => nextOf("a \t1\t412\n", "last")).toThrow("has padding");
     expect(() => nextOf('b\t1\t2\n"a"\t1\t412\n')).toThrow('wrote line 2, write \\"');
   });
@@ -353,4 +354,20 @@ test("a long list keeps all its rows and their line numbers", () => {
   expect(sequences).toEqual(
     rows.map((_, at) => ({ line: at + 4, key: `key-${at}`, next: BigInt(at) })),
   );
+});
+
+test.each([
+  ["begins in column B", ",,\n,Series,Next number\n,invoices,4712\n"],
+  ["has a year in its header", "Series,Last number in 2026\ninvoices,4711\n"],
+])("a sheet that %s is read", (_, file) => {
+  const { sequences } = readSequenceLines("FILE", Buffer.from(file));
+  expect(sequences).toMatchObject([{ key: "invoices", next: 4_712n }]);
+});
+
+test.each([
+  ["a key in single quotes", Buffer.from("'name','next'\n'invoices',4712\n"), "'invoices'"],
+  ["a workbook", Buffer.from("504b0304140008080800c1a9e7", "hex"), "CSV"],
+  ["an empty key", Buffer.from(",1,4712\n,1,93\n"), "line 1"],
+])("%s is refused", (_, file, named) => {
+  expect(() => read(file)).toThrow(named);
 });

@@ -4,6 +4,7 @@ import { OracleError } from "../../../../src/lib/base/errors.ts";
 import { readCertificate } from "../../../../src/lib/grpc/remote.ts";
 import { parseJson } from "../../../../src/server/access/json.ts";
 import { createToken, parseAccess } from "../../../../src/server/access/rules.ts";
+import { User } from "../../../../src/server/access/user.ts";
 import { READABLE, UNREADABLE } from "../../../support/encodings.ts";
 import { property } from "../../../support/property.ts";
 
@@ -142,3 +143,18 @@ test.each([
     expect(certificate && rules.isAdmin(certificate)).toBe(isAdmin);
   },
 );
+
+test.each([
+  ["acme", ["acme", "acme/", "acme/2027"], ["acme2/1", "acme-corp/1", "acme.", "acm"]],
+  ["é1", ["é1/a"], ["é12"]],
+  ["acme/", ["acme/", "acme/2027"], ["acme", "acme2/"]],
+  ["acme-", ["acme-corp", "acme-2/1"], ["acme", "acme2"]],
+  ["", ["a", "/"], []],
+])("the prefix %j ends at a separator", (prefix, own, others) => {
+  const rights = { timestamps: true, take: [prefix], read: [], leases: [prefix], admin: false };
+  const user = new User("acme", { ...rights, call: new Map(), forward: false });
+  for (const key of [...own, ...others]) {
+    const allowed = [user.mayTake(key), user.mayRead(key), user.mayHold(Buffer.from(key))];
+    expect(allowed, key).toEqual(Array(3).fill(own.includes(key)));
+  }
+});

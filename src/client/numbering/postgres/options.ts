@@ -40,7 +40,8 @@ export interface PostgresTableOptions {
          */
         readonly createdAt?: string | undefined;
         /**
-         * A column that is NULL while the row is a draft, which receives no number.
+         * A timestamp or a date that is NULL while the row is a draft, which receives no number. If
+         * the table has a nullable `posted_at`, either this option or `createdAt` is required.
          * @defaultValue no row is a draft
          */
         readonly posted?: string | undefined;

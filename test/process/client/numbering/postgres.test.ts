@@ -15,7 +15,6 @@ import {
 import { PostgresServer } from "../../../support/postgres/postgres-server.ts";
 import { Processes } from "../../../support/processes/server-process.ts";
 import { isMissing } from "../../../support/tools.ts";
-import { captureWarnings } from "../../../support/warnings.ts";
 
 const GUIDE = readFile("docs/guides/numbering.md");
 const [SCHEMA, ADD_DRAFTS = ""] = [...GUIDE.matchAll(/```sql\n(.*?)```/gs)].map(([, text]) => text);
@@ -155,32 +154,35 @@ describe.skipIf(isMissing("postgres"))("a table in PostgreSQL", () => {
   });
 
   test.each([
-    ["text", ["TSO_POSTED_NOT_A_TIME"]],
-    ["date", []],
-    ["timestamptz", []],
-  ])("a posted column of type %s works, with the warnings %j", async (type, codes) => {
-    const warnings = captureWarnings();
+    ["text", "TSO_INVALID_OPTION"],
+    ["date", 1n],
+    ["timestamptz", 1n],
+  ])("a posted column of type %s gives %s", async (type, expected) => {
     await pool.query(`ALTER TABLE invoices ADD posted ${type} DEFAULT now()`);
-    for (const number of [1n, 2n]) {
-      const numbers = numbering({ columns: { posted: "posted" } });
-      expect(await numbers.assign(await insert())).toBe(number);
-    }
-    expect(warnings().map(([code]) => code)).toEqual(codes);
+    const assigned = numbering({ columns: { posted: "posted" } }).assign(await insert());
+    expect(await assigned.catch(({ code }) => code)).toBe(expected);
+  });
+
+  test("a table with posted_at needs an option that says whether it has drafts", async () => {
+    await pool.query("ALTER TABLE invoices ADD posted_at timestamptz");
+    const row = await insert();
+    await expect(numbering().assign(row)).rejects.toThrow(/^TSO_INVALID_OPTION.*columns.posted/);
+    expect(await client.peekSeq("k")).toBeUndefined();
+    expect(await numbering({ columns: { createdAt: "created_at" } }).assign(row)).toBe(1n);
   });
 
   const TENANT = "USING (key = 'k')";
   test.each([
-    { name: "no_policy", policies: [], warns: true },
-    { name: "tenant", policies: [TENANT], warns: true },
-    { name: "other_role", policies: ["TO postgres USING (true)"], warns: true },
-    { name: "only_updates", policies: ["FOR UPDATE USING (true)"], warns: true },
-    { name: "restricted", policies: ["USING (true)", `AS RESTRICTIVE ${TENANT}`], warns: true },
-    { name: "worker", policies: [TENANT, "TO worker USING (true)"], warns: false },
-    { name: "everybody", policies: ["USING (true)"], warns: false },
-    { name: "bypassing", policies: [TENANT], attribute: "BYPASSRLS", warns: false },
-  ])("row security warns once if it may hide rows: $name", async (example) => {
-    const { name, policies, attribute = "", warns } = example;
-    const warnings = captureWarnings();
+    { name: "no_policy", policies: [], mayHide: true },
+    { name: "tenant", policies: [TENANT], mayHide: true },
+    { name: "other_role", policies: ["TO postgres USING (true)"], mayHide: true },
+    { name: "only_updates", policies: ["FOR UPDATE USING (true)"], mayHide: true },
+    { name: "restricted", policies: ["USING (true)", `AS RESTRICTIVE ${TENANT}`], mayHide: true },
+    { name: "worker", policies: [TENANT, "TO worker USING (true)"], mayHide: false },
+    { name: "everybody", policies: ["USING (true)"], mayHide: false },
+    { name: "bypassing", policies: [TENANT], attribute: "BYPASSRLS", mayHide: false },
+  ])("row security is refused if it may hide rows: $name", async (example) => {
+    const { name, policies, attribute = "", mayHide } = example;
     await pool.query(`CREATE TABLE ${name} (LIKE invoices INCLUDING ALL);
       ALTER TABLE ${name} ENABLE ROW LEVEL SECURITY;
       CREATE ROLE ${name} ${attribute}; GRANT ALL ON ${name} TO ${name}`);
@@ -188,9 +190,10 @@ describe.skipIf(isMissing("postgres"))("a table in PostgreSQL", () => {
       await pool.query(`CREATE POLICY policy${index} ON ${name} ${policy}`);
     }
     await pool.query(`SET ROLE ${name}`); // The pool has opened only one connection.
-    await numbering({ name }).sweep();
-    await numbering({ name }).sweep();
-    expect(warnings()).toEqual(warns ? [["TSO_ROW_SECURITY", expect.stringContaining(name)]] : []);
+    const swept = await numbering({ name })
+      .sweep()
+      .catch(({ code }) => code);
+    expect(swept).toEqual(mayHide ? "TSO_INVALID_OPTION" : { numbered: 0, failed: [] });
   });
 
   test("mistaken options and settings are named", async () => {

@@ -5,7 +5,7 @@ export const node = Number(process.env["NODE_ID"]);
 export const port = 8000 + node;
 export const init = process.argv.includes("--init");
 export const backend = await createPostgresLog({
-  connection: "postgres://billing@db.internal/billing",
+  connection: "postgres://billing@db.internal/billing?sslmode=verify-full",
   table: "events",
   snapshots: "snapshots",
 });

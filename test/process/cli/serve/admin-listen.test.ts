@@ -238,6 +238,13 @@ describe("a node alone", () => {
     expect(await describedBy(address)).toBe(status.UNIMPLEMENTED);
   });
 
+  test("does not start beyond loopback without the waiver", async () => {
+    const { running, directory } = await start(["--admin-listen", "admin.invalid:1"]);
+    const { stderr } = await running.ended;
+    expect(stderr).toMatch(/admin\.invalid:1 .*--allow-unauthenticated-calls/);
+    expect(existsSync(directory)).toBe(false);
+  });
+
   test("does not start, and makes no directory, where the address is taken", async () => {
     const other = createServer().listen(0, "127.0.0.1");
     await new Promise((resolve) => other.once("listening", resolve));

@@ -51,6 +51,7 @@ function serve(
   change: (member: Member) => Partial<Member> = () => ({}),
   create = etcd.value("/o/head") === undefined,
   subscribe = (store: StoreOnEtcd) => store.leadership(),
+  prefix = "/o/",
 ): Server {
   const logged: string[] = [];
   const warnings: string[] = [];
@@ -66,7 +67,7 @@ function serve(
     leaseSeconds: LEASE_SECONDS,
     create,
     logger: logger as never,
-    prefix: "/o/",
+    prefix,
   });
   const server: Server = { store, events: [], warnings, logged, failure: undefined };
   void (async () => {
@@ -573,3 +574,18 @@ async function passing<T>(work: Promise<T>): Promise<T> {
   while (!isOver) await vi.advanceTimersByTimeAsync(5);
   return work;
 }
+
+test.each([
+  ["/o/", "/o/staging/", false],
+  ["/o/staging/", "/o/", false],
+  ["/o/", "/o2/", true],
+  ["/o/a/", "/o/b/", true],
+])("beside %s, a new oracle in %s is accepted: %s", async (existing, prefix, isAccepted) => {
+  const first = serve("first", undefined, true, undefined, existing);
+  await vi.advanceTimersByTimeAsync(500);
+  const second = serve("second", undefined, true, undefined, prefix);
+  await vi.advanceTimersByTimeAsync(500);
+  expect([leads(first), leads(second)]).toEqual([true, isAccepted]);
+  expect(Object(second.failure).code).toBe(isAccepted ? undefined : "TSO_INVALID_OPTION");
+  expect(etcd.value(`${prefix}fence`) !== undefined).toBe(isAccepted);
+});

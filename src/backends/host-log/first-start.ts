@@ -10,13 +10,15 @@ import type { Progress } from "./replica.ts";
 
 export class FirstStart {
   readonly #hasInit: boolean;
+  readonly #mayReplay: boolean;
   readonly #location: string;
   /** Whether a leader may have applied a command. */
   #isUsed = false;
   /** The position of a recovery's last bookmark, until a leader has continued after it. */
   #recoveryAt: number | undefined;
 
-  constructor({ backend: { location }, initialPosition }: ResolvedOptions) {
+  constructor({ backend: { location }, initialPosition, mayReplay }: ResolvedOptions) {
+    this.#mayReplay = mayReplay;
     this.#hasInit = initialPosition !== undefined;
     this.#location =
       typeof location === "string" ? formatName(location) : "the backend's snapshot storage";
@@ -43,9 +45,9 @@ export class FirstStart {
   }
 
   /**
-   * Checks a start that has found no snapshot. With `init`, it may replay a used log, whose snapshots
+   * Checks a start that has found no snapshot. With `replay`, it may replay a used log, whose snapshots
    * alone were lost. The log of an unfinished recovery lacks numbers, so it must not be replayed.
-   * @throws OracleError TSO_INVALID_OPTION without `init`, or TSO_STORAGE
+   * @throws OracleError TSO_INVALID_OPTION without `init` or on a used log, or TSO_STORAGE
    */
   checkWithoutSnapshot(): void {
     const location = this.#location;
@@ -54,10 +56,12 @@ export class FirstStart {
       const empty = { location, suspects, command: undefined, permission: "host-log" } as const;
       throw new NoData("TSO_INVALID_OPTION", describeNoData(empty));
     }
-    if (this.#recoveryAt === undefined) return;
-    throw new OracleError(
-      "TSO_STORAGE",
-      `${location} has no data, and recoverHostLog has begun on this log without finishing, so a start with init could repeat numbers. Repeat the recovery, and then start without init`,
-    );
+    if (this.#recoveryAt !== undefined) {
+      const detail = `${location} has no data, and recoverHostLog has begun on this log without finishing, so a start with init could repeat numbers. Repeat the recovery, and then start without init`;
+      throw new OracleError("TSO_STORAGE", detail);
+    }
+    if (!this.#isUsed || this.#mayReplay) return;
+    const detail = `${location} has no data, but the log has commands of an earlier start, such as a trial, which init would continue. Create a new log. If only this log's snapshots are lost, pass init: { position, replay: true }, with position 0 or that of the first start`;
+    throw new OracleError("TSO_INVALID_OPTION", detail);
   }
 }

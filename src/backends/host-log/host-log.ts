@@ -44,8 +44,9 @@ export interface HostLog extends ReplicatedLog, AsyncDisposable {
    */
   status(): LogStatus;
   /**
-   * Stops immediately, without handing the leadership over. Proposals in flight are `unknown`. It is
-   * safe to call this twice.
+   * Stops without handing the leadership over. A leader first takes up to a second to append a record
+   * that lets other nodes verify its last commands. Proposals that are still in flight then are
+   * `unknown`. It is safe to call this twice.
    */
   close(): Promise<void>;
 }

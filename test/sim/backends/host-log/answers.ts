@@ -92,7 +92,8 @@ const anyAbandonment = fc.record({
 export const anyLatePlan = fc
   .record({
     plan: anyPlan,
-    deadlineMs: fc.constantFrom(150, 250),
+    /** Only the longest one outlasts the wait of a leader that closes. */
+    deadlineMs: fc.constantFrom(150, 250, 1_200),
     abandonments: fc.array(anyAbandonment, { minLength: 2, maxLength: 4 }),
     /** The request of a final `compact()` that outlasts its time limit. */
     overdue: fc.oneof(
@@ -233,8 +234,9 @@ class Run {
     if (cause === "snapshot") this.#track(other, this.#compact(other));
     if (cause === "depose") this.#track(other, this.#lead(other));
     if (cause === "close" || cause === "retire") this.#track(start, this.#stop(start, cause));
-    const endsAt =
-      hosts.timers.now() + (cause === "close" ? 1 : stallPlan.records * deadlineMs + 200);
+    // A leader that closes waits up to a second for its last record.
+    const lastsMs = cause === "close" ? 1_050 : stallPlan.records * deadlineMs + 200;
+    const endsAt = hosts.timers.now() + lastsMs;
     while (!stall.isReleased && hosts.timers.now() < endsAt) {
       await hosts.write("direct");
       call();

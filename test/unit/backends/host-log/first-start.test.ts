@@ -1,9 +1,10 @@
 /** The option `init`, and what a failed first start or recovery leaves. */
 import { describe, expect, test } from "vitest";
-import type { LogBackend } from "../../../../src/backends/host-log/options.ts";
+import type { HostLogOptions, LogBackend } from "../../../../src/backends/host-log/options.ts";
 import { NoData } from "../../../../src/lib/base/first-start.ts";
 import { Hosts } from "../../../support/host-log/hosts.ts";
 
+const REPLAY = { position: 0, replay: true };
 const USED = /^TSO_INVALID_OPTION.*already has data, but the option init .* remove it/;
 
 /** Issues one receipt for each order, and returns the running leader. */
@@ -15,7 +16,10 @@ async function serve(hosts: Hosts, ...orders: readonly string[]) {
 }
 
 /** Starts a node, and returns the number that it issues next. */
-async function issueNext(hosts: Hosts, init = false): Promise<number | undefined> {
+async function issueNext(
+  hosts: Hosts,
+  init: HostLogOptions["init"] = false,
+): Promise<number | undefined> {
   const { log, issue, journal } = await hosts.start({ init });
   await log.lead();
   await hosts.pass(100);
@@ -114,13 +118,15 @@ describe.each([true, false])("with consecutive positions: %s", (isConsecutive) =
     expect(await issueNext(hosts, true)).toBe(0);
   });
 
-  test("init replays a log whose snapshots alone were lost, once", async () => {
+  test("init replays a log whose snapshots alone were lost only on request, and once", async () => {
     using hosts = new Hosts({ isConsecutive });
     await (await serve(hosts, "a", "b")).log.close();
     await hosts.replaceStorage();
     await expect(hosts.start()).rejects.toThrow(NoData);
-    expect(await issueNext(hosts, true)).toBe(2);
-    await expect(hosts.start({ init: true })).rejects.toThrow(USED);
+    await expect(hosts.start({ init: true })).rejects.toThrow(/^TSO_INVALID_OPTION.*replay: true/);
+    expect(await hosts.backend.loadSnapshot()).toBeUndefined();
+    expect(await issueNext(hosts, REPLAY)).toBe(2);
+    await expect(hosts.start({ init: REPLAY })).rejects.toThrow(USED);
   });
 
   test("init replays a log whose leader has outlived a mistaken recovery", async () => {
@@ -132,7 +138,7 @@ describe.each([true, false])("with consecutive positions: %s", (isConsecutive) =
     await hosts.pass(3_000);
     await log.close();
     await hosts.replaceStorage();
-    expect(await issueNext(hosts, true)).toBe(1);
+    expect(await issueNext(hosts, REPLAY)).toBe(1);
   });
 
   /** Issues the receipts 0 to 2, and then loses the last two, or the whole log. */

@@ -317,3 +317,23 @@ test("the frozen entries and snapshot are read, and entries are written identica
   ]);
   expect(oracle.state.sequence("receipts")?.next).toBe(2n);
 });
+
+test("a leader that closes appends a record after its last commands, and waits a second at most", async () => {
+  using hosts = new Hosts();
+  const { log } = await startLeader(hosts);
+  const { last } = hosts.log;
+  await log.close();
+  expect(hosts.log.last).toBe(last + 1);
+
+  let isSilent = false;
+  const append: LogBackend["append"] = (bytes) =>
+    isSilent ? new Promise(() => undefined) : hosts.backend.append(bytes);
+  const next = await hosts.start({ backend: { ...hosts.backend, append } });
+  await next.log.lead();
+  await hosts.pass(100);
+  expect(await next.issue("second")).toMatchObject({ type: "applied" });
+  isSilent = true;
+  const beganAt = hosts.timers.now();
+  await next.log.close();
+  expect(hosts.timers.now() - beganAt).toBe(1_000);
+});

@@ -144,8 +144,12 @@ test.each<readonly [args: readonly string[], named: readonly string[]]>([
     ['"127.0.0.1"', "HOST:PORT"],
   ],
   [
-    ["--mode", "seq", "--key", "x".repeat(1_025)],
+    ["--mode", "seq", "--key", "bench".repeat(205)],
     ["1025 bytes", "1 to 1024"],
+  ],
+  [
+    ["--mode", "seq", "--key", "invoices/2027"],
+    ['"invoices/2027"', '"bench"'],
   ],
 ])("bench: the error names $1", async (args, named) => {
   expectUsageError(await run(["bench", ...args]), named);

@@ -17,7 +17,13 @@ import { gzipSync } from "node:zlib";
 import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { listBases } from "../../../src/app/archive/files/base-list.ts";
 import { toBasePath } from "../../../src/app/archive/files/bases.ts";
-import { defineMachine, type NodeOptions, startNode, table } from "../../../src/app/index.ts";
+import {
+  defineMachine,
+  type NodeOptions,
+  restoreBackup,
+  startNode,
+  table,
+} from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/lib/base/logger.ts";
 import { nodeDisk } from "../../../src/lib/disk/node-disk.ts";
 import { DAY_MS } from "../../../src/lib/platform/format.ts";
@@ -237,8 +243,10 @@ test("verify fails for lag and for damage in any base, and only warns of a stray
   const sound = await verify("--max-lag=1h");
   expect(sound).toMatchObject({ code: 0, stdout: expect.stringMatching(/warning: .*notes.txt/) });
   const later = vi.spyOn(Date, "now").mockReturnValue(Date.now() + DAY_MS);
-  const late = await verify("--max-lag=1h").finally(() => later.mockRestore());
-  expect(late).toMatchObject({ code: 1, stdout: expect.stringContaining("--max-lag") });
+  const late = [await verify(), await verify("--max-lag=1h"), await verify("--max-lag=3650d")];
+  later.mockRestore();
+  const lagging = { code: 1, stdout: expect.stringContaining("--max-lag") };
+  expect(late).toMatchObject([lagging, lagging, { code: 0 }]);
 
   const serial = await readOldestSerial();
   for (const path of [segment, toBasePath(at("archive"), serial, "backup")]) {
@@ -260,6 +268,21 @@ test("verify fails for lag and for damage in any base, and only warns of a stray
   expect(listed).toMatchObject({ code: 1, stdout: expect.stringContaining("(gap: changes 1 to") });
   rmSync(toBasePath(at("archive"), serial, "range"));
   expect((await verify()).code).toBe(0);
+});
+
+test("an archive that a node still writes is restored only as a drill", async () => {
+  await recordIncident();
+  const { node } = await start();
+  await using _ = node;
+  const refused = await restore("--skip=0");
+  expect(refused).toMatchObject({ code: 1, stderr: expect.stringContaining("--drill") });
+  const options = { archive: at("archive"), directory: at("copy") };
+  await expect(restoreBackup({ ...options, skip: 0 })).rejects.toMatchObject({
+    code: "TSO_LOCKED",
+  });
+  await restoreBackup({ ...options, drill: true });
+  await node.close();
+  expect((await restore("--skip=0")).code).toBe(0);
 });
 
 test("an archive of node.archive is listed alone, and otherwise read with a backup", async () => {

@@ -3,7 +3,12 @@ clean: true
 plugins:
   - local: ./node_modules/.bin/protoc-gen-ts_proto
     out: src/lib/gen
-    exclude_types: [grpc.reflection.v1alpha] # encoded as those of v1
+    exclude_types:
+      - grpc.reflection.v1alpha # encoded as those of v1
+      # These services are only served, for which their messages suffice.
+      - grpc.health.v1.Health
+      - grpc.reflection.v1.ServerReflection
+      - tsoracle.admin.v1.MembershipAdmin
     opt:
       - outputServices=generic-definitions
       - forceLong=bigint

@@ -5,9 +5,9 @@
 
 import { isDeepStrictEqual } from "node:util";
 import { applicationRequests } from "../src/app/remote/service.ts";
-import { HealthDefinition } from "../src/lib/gen/grpc/health/v1/health.ts";
-import { ServerReflectionDefinition } from "../src/lib/gen/grpc/reflection/v1/reflection.ts";
-import { MembershipAdminDefinition } from "../src/lib/gen/tsoracle/admin/v1/admin.ts";
+import { HealthCheckRequest, HealthListRequest } from "../src/lib/gen/grpc/health/v1/health.ts";
+import { ServerReflectionRequest } from "../src/lib/gen/grpc/reflection/v1/reflection.ts";
+import * as admin from "../src/lib/gen/tsoracle/admin/v1/admin.ts";
 import { ApplicationServiceDefinition } from "../src/lib/gen/tsoracle/app/v1/app.ts";
 import { NodeServiceDefinition } from "../src/lib/gen/tsoracle/node/v1/node.ts";
 import { TsoServiceDefinition } from "../src/lib/gen/tsoracle/v1/tso.ts";
@@ -32,10 +32,17 @@ interface Method {
 const definitions = {
   ...methodCodecs(TsoServiceDefinition),
   ...methodCodecs(NodeServiceDefinition),
-  ...methodCodecs(MembershipAdminDefinition),
   ...methodCodecs(ApplicationServiceDefinition),
-  ...methodCodecs(HealthDefinition),
-  ...methodCodecs(ServerReflectionDefinition),
+};
+/** The requests of the services that have no generated definition, by method. */
+const messages: Record<string, { encode(request: never): { finish(): Uint8Array } }> = {
+  Check: HealthCheckRequest,
+  List: HealthListRequest,
+  Watch: HealthCheckRequest,
+  ServerReflectionInfo: ServerReflectionRequest,
+  ...Object.fromEntries(
+    Object.keys(adminRequests).map((name) => [name, Reflect.get(admin, `${name}Request`)]),
+  ),
 };
 const methods: readonly Method[] = Object.entries({
   ...tsoRequests,
@@ -45,6 +52,8 @@ const methods: readonly Method[] = Object.entries({
   ...healthRequests,
   ...reflectionRequests,
 }).map(([name, read]) => {
+  const message = messages[name];
+  if (message) return { name, read, write: (request: never) => message.encode(request).finish() };
   const definition = Object.values(definitions).find(({ path }) => path.endsWith(`/${name}`));
   if (definition === undefined) throw new Error(`there is no method ${name}`);
   return { name, read, write: definition.encodeRequest };

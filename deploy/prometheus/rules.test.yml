@@ -1189,9 +1189,10 @@ tests:
               job: tsoracle
             exp_annotations:
               summary: The state of tsoracle is outgrowing its memory
-              description: A member that falls behind may have no room for a snapshot. Delete rows, or restart the
-                nodes one at a time with more memory (--max-old-space-size and any container limit).
-                Raise maxStateBytes if you have set it. The smallest member sets the limit.
+              description: A member that falls behind may have no room for a snapshot. Delete rows, set
+                keepClaimsDays if claims use the memory, or restart the nodes one at a time with
+                more memory (--max-old-space-size and any container limit). Raise maxStateBytes if
+                you have set it. The smallest member sets the limit.
   - name: a state that is almost full
     interval: 1m
     input_series:
@@ -1283,9 +1284,9 @@ tests:
             exp_annotations:
               summary: The state of tsoracle is at 96% of its limit
               description: At the limit, commands that grow the state fail, while reads and deletes keep working.
-                Delete rows, or restart the nodes one at a time with more memory
-                (--max-old-space-size and any container limit). Raise maxStateBytes if you have set
-                it. The smallest member sets the limit.
+                Delete rows, set keepClaimsDays if claims use the memory, or restart the nodes one
+                at a time with more memory (--max-old-space-size and any container limit). Raise
+                maxStateBytes if you have set it. The smallest member sets the limit.
   - name: TsoracleSequencesNearLimit
     interval: 1m
     input_series:

@@ -239,9 +239,10 @@ groups:
           severity: warning
         annotations:
           summary: The state of {{ $labels.job }} is outgrowing its memory
-          description: A member that falls behind may have no room for a snapshot. Delete rows, or restart the
-            nodes one at a time with more memory (--max-old-space-size and any container limit).
-            Raise maxStateBytes if you have set it. The smallest member sets the limit.
+          description: A member that falls behind may have no room for a snapshot. Delete rows, set
+            keepClaimsDays if claims use the memory, or restart the nodes one at a time with more
+            memory (--max-old-space-size and any container limit). Raise maxStateBytes if you have
+            set it. The smallest member sets the limit.
       - alert: TsoracleStateFull
         expr: max by (cluster, namespace, job) (tsoracle_state_bytes / tsoracle_state_limit_bytes) >= 0.95
         for: 2m
@@ -250,9 +251,9 @@ groups:
         annotations:
           summary: The state of {{ $labels.job }} is at {{ $value | humanizePercentage }} of its limit
           description: At the limit, commands that grow the state fail, while reads and deletes keep working.
-            Delete rows, or restart the nodes one at a time with more memory (--max-old-space-size
-            and any container limit). Raise maxStateBytes if you have set it. The smallest member
-            sets the limit.
+            Delete rows, set keepClaimsDays if claims use the memory, or restart the nodes one at a
+            time with more memory (--max-old-space-size and any container limit). Raise
+            maxStateBytes if you have set it. The smallest member sets the limit.
       - alert: TsoracleSequencesNearLimit
         expr: tsoracle_sequences / tsoracle_sequences_limit > 0.8
         for: 15m

@@ -34,6 +34,7 @@ import { REPLICA_MUTANTS } from "./replicas.ts";
 import { REQUEST_MUTANTS } from "./requests.ts";
 import { REUSE_MUTANTS } from "./reuse.ts";
 import { SALVAGE_MUTANTS } from "./salvage.ts";
+import { SLIP_MUTANTS } from "./slips.ts";
 import { SLOWNESS_MUTANTS } from "./slowness.ts";
 import { STACK_MUTANTS } from "./stack.ts";
 import { STATUS_MUTANTS } from "./status.ts";
@@ -78,6 +79,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   logs: LOG_MUTANTS,
   clients: CLIENT_MUTANTS,
   "new-keys": NEW_KEY_MUTANTS,
+  slips: SLIP_MUTANTS,
   options: OPTION_MUTANTS,
   numbering: NUMBERING_MUTANTS,
   turns: TURN_MUTANTS,

@@ -69,8 +69,8 @@ export const APP_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/machine/transaction.ts",
-        find: "{ isReplay: indexes === undefined };\n  const numbers",
-        replace: "{ isReplay: false };\n  const numbers",
+        find: "{ isReplay: indexes === undefined, watch: indexes && watch };\n  const numbers",
+        replace: "{ isReplay: false, watch };\n  const numbers",
       },
     ],
     tests: MISTAKES,

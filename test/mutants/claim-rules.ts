@@ -8,7 +8,9 @@ const formats = ["test/unit/app/claims/formats.test.ts"] as const;
 export const CLAIM_RULE_MUTANTS: readonly Mutant[] = [
   {
     name: "a claim is shared by all users",
-    edits: [{ file: "src/app/calls/claims.ts", find: 'describeValue(user ?? "")', replace: '""' }],
+    edits: [
+      { file: "src/app/calls/claims.ts", find: "describeValue(user) + claim", replace: "claim" },
+    ],
     tests: rules,
   },
   {

@@ -227,8 +227,8 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/client/app/connect.ts",
-        find: "const claim = readClaim(options);",
-        replace: "const claim = void readClaim(options);",
+        find: "const claim = readClaim(input, options);",
+        replace: "const claim = void readClaim(input, options);",
       },
     ],
     tests: ["test/unit/app/remote/claims.test.ts"],

@@ -83,15 +83,21 @@ export const NEW_KEY_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/machine/numbers.ts",
-        find: "if (!this.#isReplay) this.#checkNewKey",
-        replace: "this.#checkNewKey",
+        find: "if (!isReplay) {\n      this.#checkNewKey",
+        replace: "{\n      this.#checkNewKey",
       },
     ],
     tests: APP,
   },
   {
     name: "new keys: a command's refusal stands although its key was created first",
-    edits: [{ file: "src/machine/numbers.ts", find: "this.refusedKeys.push(key);", replace: "" }],
+    edits: [
+      {
+        file: "src/machine/numbers.ts",
+        find: "this.refusedKeys.push(key);\n    throw",
+        replace: "throw",
+      },
+    ],
     tests: APP,
   },
   {

@@ -61,7 +61,7 @@ export const REPEAT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "repeats: all users share their claims",
-    edits: [{ file: DIGESTS, find: 'describeValue(user ?? "")', replace: '""' }],
+    edits: [{ file: DIGESTS, find: "describeValue(user) + claim", replace: "claim" }],
     tests: CALLS,
   },
   {

@@ -20,7 +20,6 @@ import * as rocksdb from "../../src/paxos/storage/rocksdb.ts";
 import * as server from "../../src/server/index.ts";
 import * as monitoring from "../../src/server/monitoring/index.ts";
 import * as testing from "../../src/testing/index.ts";
-import { captureWarnings } from "../support/warnings.ts";
 import { ledger, Pods } from "./app/embedded/pods.ts";
 
 const ENTRY_POINTS = [
@@ -276,14 +275,19 @@ describe("with a running application", () => {
     }
   });
 
-  test("claim: undefined only warns", async () => {
-    const warnings = captureWarnings();
-    t.takeBlocks({ key: "k", count: 1, claim: undefined });
-    await oracle().getSeqBatch([{ key: "k", count: 1 }], { claim: undefined });
-    expect(warnings().map(([code]) => code)).toEqual([
-      "TSO_UNDEFINED_CLAIM",
-      "TSO_UNDEFINED_CLAIM",
-    ]);
+  test("claim: undefined neither compiles nor takes a number", async () => {
+    const block = { key: "unclaimed", count: 1 };
+    // @ts-expect-error
+    expect(() => t.takeBlocks({ ...block, claim: undefined })).toThrow("TSO_INVALID_ARGUMENT");
+    for (const call of [
+      // @ts-expect-error
+      oracle().getSeq(block.key, 1, { claim: undefined }),
+      // @ts-expect-error
+      oracle().getSeqBatch([block], { claim: undefined }),
+    ]) {
+      await expect(call).rejects.toMatchObject({ code: "TSO_INVALID_ARGUMENT" });
+    }
+    expect(await oracle().peekSeq(block.key)).toBeUndefined();
   });
 });
 

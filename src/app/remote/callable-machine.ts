@@ -10,11 +10,10 @@ import type { ClientBatches } from "../calls/client-batches.ts";
 import type { CommandMeter } from "../calls/command-meter.ts";
 import type { CallAttributes } from "../calls/inputs.ts";
 import type { Queries } from "../calls/queries.ts";
+import type { Recalling } from "../calls/refused-retries.ts";
 import type { RequestCode } from "../calls/request-code.ts";
-import type { DefinedMachine } from "../replica/defined-machine.ts";
 
-export interface CallableMachine {
-  readonly machine: DefinedMachine;
+export interface CallableMachine extends Recalling {
   readonly queries: Queries;
   readonly requestCode: RequestCode;
   readonly calls: Pick<PendingCalls, "call">;

@@ -2,6 +2,7 @@
 
 import type { LogStatus, MachineTable } from "../../lib/gen/tsoracle/node/v1/node.ts";
 import { formatCount, formatSmallSize } from "../../lib/platform/format.ts";
+import { CLAIMS_TABLE } from "../../machine/tables/catalog.ts";
 import { describeArchive, describeRanges } from "../../server/rpc/archive-diagnosis.ts";
 import { describeMachine } from "../../server/rpc/machine-diagnosis.ts";
 import { formatColumns } from "../io/columns.ts";
@@ -63,5 +64,7 @@ export function formatArchives(logs: readonly LogStatus[]): readonly string[] {
 
 function formatTableBytes(tables: readonly MachineTable[]): string {
   if (tables.some(({ bytes }) => bytes === undefined)) return "-";
-  return formatSmallSize(tables.reduce((sum, { bytes = 0 }) => sum + bytes, 0));
+  const total = formatSmallSize(tables.reduce((sum, { bytes = 0 }) => sum + bytes, 0));
+  const claims = tables.find(({ name }) => name === CLAIMS_TABLE)?.bytes;
+  return claims ? `${total} (claims: ${formatSmallSize(claims)})` : total;
 }

@@ -81,7 +81,7 @@ export class Sequences {
     checkBlock(block);
     const first = options?.first;
     const limits = callLimits(options, this.#defaults);
-    const requests = [{ key, count, first }];
+    const requests = [{ key, count, first, claim: options?.claim }];
     const hasLimits = options?.deadlineMs !== undefined || options?.signal !== undefined;
     const mayShare = options === undefined || (first !== undefined && !hasLimits);
     if (hasClaim(options)) {
@@ -104,7 +104,8 @@ export class Sequences {
     checkBatchFields(requests);
     const entries = requests.map(({ key, count }) => ({ key, count }));
     const limits = callLimits(options, this.#defaults);
-    if (hasClaim(options)) return this.#run(requests, limits, this.#claimer(entries, options));
+    const claimed = requests.map((request) => ({ ...request, claim: options?.claim }));
+    if (hasClaim(options)) return this.#run(claimed, limits, this.#claimer(entries, options));
     const shown = (): string => formatBatch(entries);
     const once = (left: CallLimits): Promise<SequenceBlock[]> =>
       this.#calls.run(
@@ -119,7 +120,7 @@ export class Sequences {
 
   /** Creates a sequence unless it exists, and returns it in either case. */
   create(key: string, first: bigint): Promise<SequenceInfo> {
-    return this.#calls.admit(() => this.#firsts.create(key, first, this.#defaults));
+    return this.#calls.admit(() => this.#firsts.create({ key, first }, this.#defaults));
   }
 
   /** Notes a call of `initSeq`, so that a later call does not refuse its key as new. */

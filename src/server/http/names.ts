@@ -3,7 +3,6 @@
  * misread name would allocate from another sequence, or allocate twice.
  */
 import type { IncomingMessage } from "node:http";
-import { whyPlaceholder } from "../../lib/base/placeholders.ts";
 import { CLAIM_BYTES_MAX } from "../../oracle/rules/limits.ts";
 import { optional, text, u64, withLength } from "./fields.ts";
 import { invalid, quote } from "./problem.ts";
@@ -75,8 +74,6 @@ export function readClaim(request: IncomingMessage, inBody: string | undefined):
   if (bytes < 1 || bytes > CLAIM_BYTES_MAX) {
     throw invalid(`the claim is ${bytes} bytes long, but must be 1 to ${CLAIM_BYTES_MAX} bytes`);
   }
-  const placeholder = whyPlaceholder(claim);
-  if (placeholder !== undefined) throw invalid(placeholder);
   return claim;
 }
 

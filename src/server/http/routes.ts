@@ -105,10 +105,10 @@ export const ROUTES: readonly Route[] = [
     summary: "Allocate the next numbers of a sequence, once for each claim",
     description:
       "Send exactly one claim: either the Idempotency-Key header or the field claim. Every request with the same key, count and claim returns the same numbers.",
-    calls: ["createSeq", "claimSeq"],
+    calls: ["peekSeq", "createSeq", "claimSeq"],
     body: {
       count: optional(integer("How many to allocate. Default: 1.", 1, 2 ** 32 - 1)),
-      first: optional(u64("Where the sequence starts if it does not exist yet. Default: 0.")),
+      first: optional(u64("Where a new sequence starts, and a floor for any other. Default: 0.")),
       since: optional(
         time(
           "A time before the claim was first used. Required if claims expire, unless the server dates them on arrival.",
@@ -130,10 +130,11 @@ export const ROUTES: readonly Route[] = [
         since === undefined
           ? undefined
           : BigInt(typeof since === "string" ? toUnixMs(since) : since);
+      if (parameter.includes("+")) await refuseNewKey(oracle, key);
       if (first !== undefined) {
         // An administrator may create the sequence, but a denied request must change nothing.
         oracle.checkTaking(key);
-        await oracle.call("createSeq", { key, first: BigInt(first) });
+        await oracle.call("createSeq", { key, first: BigInt(first), claim });
       }
       const requests = [{ blocks: [{ key, count }], claim, sinceMs, session: undefined }];
       const { answers, epoch } = await oracle.call("claimSeq", { requests });
@@ -381,4 +382,15 @@ function formatLease(id: bigint, granted: RenewLeaseResponse): Values<typeof lea
 function formatEpoch(parts: EpochWire | undefined): string {
   invariant(parts !== undefined, "the leader's answer has an epoch");
   return `${epochFromParts(parts.hi, parts.lo)}`;
+}
+
+/** Encoders of forms write a space as `+`, so such a key could start a second series. */
+async function refuseNewKey(oracle: Oracle, key: string): Promise<void> {
+  oracle.checkTaking(key);
+  await oracle.call("peekSeq", { key }).catch((error: unknown) => {
+    if (!(error instanceof Problem) || error.status !== 404) throw error;
+    throw invalid(
+      `the new key ${quote(key)} has a + in the path, which some clients send for a space; write a space as %20, and a plus sign as %2B`,
+    );
+  });
 }

@@ -1,12 +1,17 @@
 /**
- * Refuses requests for a new key that looks accidental, or for a sequence that belongs to commands,
- * before they are submitted. The replicated rules must check neither, because stored logs and
- * leaders of other releases have such requests.
+ * Refuses requests with a new key or a new claim that looks accidental, or for a sequence that
+ * belongs to commands, before they are submitted. The replicated rules must check none of these,
+ * because stored logs and leaders of other releases have such requests.
  */
 
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import type { SequenceGroup } from "../../oracle/rules/blocks.ts";
-import { describeKeyProblem, findKeyProblem } from "../../oracle/rules/new-keys.ts";
+import { quoteKey } from "../../oracle/rules/look-alikes.ts";
+import {
+  describeKeyProblem,
+  findKeyProblem,
+  findNewClaimProblem,
+} from "../../oracle/rules/new-keys.ts";
 import { validateGroup } from "../../oracle/rules/sequence.ts";
 import type { User } from "../access/user.ts";
 import type { Gate } from "../leader/gate.ts";
@@ -45,16 +50,13 @@ export class KeyRules {
   /** Whether the applied state gives a reason to refuse. Only such a request needs `findRefusals`. */
   isDoubtful(blocks: SequenceGroup, claim?: string): boolean {
     const view = this.#parts.driver.view();
-    for (const { key } of blocks) {
-      if ((findKeyProblem(view, key) ?? this.#findReservation(key)) === undefined) continue;
-      // A stored claim takes no new number, so its retries are answered.
-      if (claim !== undefined && blocks.some((each) => view.claims?.claim(each.key, claim))) {
-        return false;
-      }
-      // An invalid request receives its usual refusal.
-      return view.limits === undefined || validateGroup(view.limits, blocks) === undefined;
-    }
-    return false;
+    const hasProblem =
+      blocks.some(({ key }) => findKeyProblem(view, key) ?? this.#findReservation(key)) ||
+      this.#findClaimProblem(blocks, claim) !== undefined;
+    // A stored claim takes no new number, so its retries are answered.
+    if (!hasProblem || (claim !== undefined && this.#isStored(blocks, claim))) return false;
+    // An invalid request receives its usual refusal.
+    return view.limits === undefined || validateGroup(view.limits, blocks) === undefined;
   }
 
   /**
@@ -88,7 +90,19 @@ export class KeyRules {
       const isHidden = problem.reason === "look-alike" && !user.mayRead(problem.existing ?? "");
       return describeKeyProblem(isHidden ? { ...problem, existing: undefined } : problem);
     }
-    return undefined;
+    return this.#findClaimProblem(blocks, name);
+  }
+
+  #findClaimProblem(blocks: SequenceGroup, claim: string | undefined): string | undefined {
+    if (claim === undefined) return undefined;
+    // Earlier releases stored such claims, and their callers are now told to remove the line end.
+    if (!this.#isStored(blocks, `${claim}\r`)) return findNewClaimProblem(claim);
+    return `the claim ${quoteKey(claim)} is stored with a carriage return at its end, so it would take a second number. Add that character to get the first one`;
+  }
+
+  #isStored(blocks: SequenceGroup, claim: string): boolean {
+    const { claims } = this.#parts.driver.view();
+    return blocks.some(({ key }) => claims?.claim(key, claim) !== undefined);
   }
 
   #findReservation(key: string): string | undefined {

@@ -22,12 +22,13 @@ import { decodeRow } from "../../machine/tables/indexes.ts";
 import type { Key } from "../../machine/tables/keys.ts";
 import { Scope } from "../../machine/tables/scope.ts";
 import { TableView } from "../../machine/tables/table.ts";
-import { decodeWrites } from "../../machine/tables/writes.ts";
-import { causes } from "../../machine/transaction.ts";
+import { decodeWrites, WriteSet } from "../../machine/tables/writes.ts";
+import { causes, runMigration } from "../../machine/transaction.ts";
 import { DEFAULT_LIMITS, LIMIT_RANGES } from "../../oracle/rules/limits.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
 import { packTimestamp } from "../../oracle/rules/timestamp.ts";
 import { START_MS } from "../environment.ts";
+import { RowWatch } from "./row-watch.ts";
 
 /** A call of a defined machine, or a command of a hand-written one under the name `apply`. */
 export interface Step {
@@ -84,6 +85,8 @@ export interface Replica {
   attempt(step: Step, index: number): Attempt;
   /** Returns read-only tables that later steps do not change. A hand-written machine has none. */
   readonly copyTables?: () => Tables;
+  /** Runs the `migrate` of `next` on the tables, and discards its writes. */
+  readonly tryMigration?: (next: Definition) => void;
 }
 
 const EPOCH = epoch(1n);
@@ -149,7 +152,8 @@ export function createHandWritten(machine: StateMachine): Replica {
   };
 }
 
-export function createDefined(definition: Definition): Replica {
+/** @param watchesRows whether a command throws `UnstoredChange` if it has made one */
+export function createDefined(definition: Definition, watchesRows = false): Replica {
   const oracle = new OracleMachine();
   const machine = new DefinedMachine("machine", definition, oracle);
   const takeOver = oracle.begin({ epoch: EPOCH });
@@ -192,6 +196,7 @@ export function createDefined(definition: Definition): Replica {
       isLate: () => false,
       findWriteLimit,
       quota: () => undefined,
+      createWatch: watchesRows ? () => new RowWatch() : undefined,
       nowMs,
     });
     const { promises } = runIgnoringPromises(() => fork.run(batch));
@@ -207,6 +212,11 @@ export function createDefined(definition: Definition): Replica {
   return {
     machine: envelope({ oracle, machine }),
     copyTables: () => copyTables(machine),
+    tryMigration(next) {
+      const writes = new WriteSet(findWriteLimit);
+      const { tables } = machine.state;
+      runMigration(tables, [definition, next], writes, definition.indexes, new RowWatch(true));
+    },
     attempt: (step, index) => {
       // Most attempts are refused, and their stack traces would take much of the check's time.
       const untraced = runWithoutStackTraces(() => attempt(step, index));

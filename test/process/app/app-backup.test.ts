@@ -177,26 +177,29 @@ test("import restores all machines, and invalid requests change nothing", async 
   expect(await (await start({ directory })).machines.ledger.issue({ order: "c" })).toBe(20n);
 });
 
-test("a hand-assembled node refuses a backup, which would lack its other machines", async () => {
-  const path = createRoot();
-  const oracle = new OracleMachine();
-  await using log = await PaxosNode.start({
-    storage: await openWal({ directory: path("data"), node: 1 }),
-    transport: new MemoryNetwork().transport("node:1"),
-    machine: envelope({ oracle, notes: new Notes() }),
-    peers: "1=node:1",
-    init: true,
-  });
-  const driver = logDriver({ log: channel(log, "oracle"), machine: oracle });
-  const logStatus = () => log.status();
-  await using server = await OracleServer.start({ driver, logStatus, listen: "127.0.0.1:0" });
-  const endpoints = ["--endpoints", `${server.address}`];
-  expect(await runInProcess(["backup", path("file"), ...endpoints])).toMatchObject({
-    code: 3,
-    stderr: expect.stringMatching(/notes.*startNode/),
-  });
-  expect(readdirSync(path(""))).toEqual(["data"]);
-});
+test.each([true, false])(
+  "a hand-assembled node refuses a backup that would lack its other machines (logStatus: %s)",
+  async (hasStatus) => {
+    const path = createRoot();
+    const oracle = new OracleMachine();
+    await using log = await PaxosNode.start({
+      storage: await openWal({ directory: path("data"), node: 1 }),
+      transport: new MemoryNetwork().transport("node:1"),
+      machine: envelope({ oracle, notes: new Notes() }),
+      peers: "1=node:1",
+      init: true,
+    });
+    const driver = logDriver({ log: channel(log, "oracle"), machine: oracle });
+    const logStatus = hasStatus ? () => log.status() : undefined;
+    await using server = await OracleServer.start({ driver, logStatus, listen: "127.0.0.1:0" });
+    const endpoints = ["--endpoints", `${server.address}`];
+    expect(await runInProcess(["backup", path("file"), ...endpoints])).toMatchObject({
+      code: 3,
+      stderr: expect.stringMatching(/notes.*startNode/),
+    });
+    expect(readdirSync(path(""))).toEqual(["data"]);
+  },
+);
 
 test("restoreBackup refuses a file that contains only an oracle", async () => {
   const path = createRoot();

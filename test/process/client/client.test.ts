@@ -208,7 +208,7 @@ test("calls to a paused server fail at their deadline, and succeed once it resum
   const [, lost] = calls;
   const claim = lost?.status === "rejected" ? (lost.reason as OracleError).claim : undefined;
   const { start: next } = await client.getSeq("a");
-  const { start } = await connect(server.address).getSeq("a", 1, { claim });
+  const { start } = await connect(server.address).getSeq("a", 1, { claim: claim ?? "" });
   expect([start, next].sort(), "a retry gets the lost one").toEqual([0n, 1n]);
 });
 

@@ -3,9 +3,11 @@
  *
  * - A claim takes effect at most once for each user, and every repeat receives the first result.
  * - Another command or input is refused once the claim has taken effect, and only then.
+ * - A user's call is also refused if it has taken effect without a user, as before access rules.
  * - A refusal is not stored.
  * - A restore keeps a claim exactly if it keeps the call.
  */
+import { isDeepStrictEqual } from "node:util";
 import * as fc from "fast-check";
 import { expect } from "vitest";
 import {
@@ -125,6 +127,7 @@ export const CLAIM_MARKS = [
   "another command",
   "a success after a refusal",
   "two users with one claim",
+  "a user's repeat of a call without a user",
 ];
 
 const PATIENT_MS = 100_000;
@@ -261,7 +264,10 @@ export class ClaimedCalls {
     for (const claim of new Set(last.map(({ request }) => formatClaim(request)))) {
       const attempts = this.#attempts.filter(({ request }) => formatClaim(request) === claim);
       const own = payments.filter((payment) => formatClaim(payment) === claim);
-      if (this.#checkClaim(claim, attempts, own).version !== version) {
+      if (this.#checkWithoutUser(claim, attempts)) {
+        expect(own, `${claim} has taken effect without a user`).toEqual([]);
+        this.#reached.note("a user's repeat of a call without a user");
+      } else if (this.#checkClaim(claim, attempts, own).version !== version) {
         this.#reached.note("a repeat after a migration");
       }
     }
@@ -276,6 +282,21 @@ export class ClaimedCalls {
       ({ request, error }) => formatRequest(request) === made && (!error || isUnknown(error)),
     );
     expect(causes.length, `the attempts that can have made ${made}`).toBeGreaterThan(0);
+  }
+
+  /** Returns whether the user has only repeated a call that took effect first without a user. */
+  #checkWithoutUser(claim: string, attempts: readonly Attempt[]): boolean {
+    const findEarlier = ({ request }: Attempt) => {
+      const wanted = request.user && formatRequest({ ...request, user: undefined });
+      return this.#attempts.filter((each) => each.value && formatRequest(each.request) === wanted);
+    };
+    for (const attempt of attempts.filter(({ value }) => value !== undefined)) {
+      const same = attempts.filter((each) => isDeepStrictEqual(each.request, attempt.request));
+      const began = Math.min(...same.map((each) => each.began));
+      const known = findEarlier(attempt).filter(({ ended = began }) => ended < began);
+      expect(known, `${claim} does not repeat a call without a user`).toEqual([]);
+    }
+    return attempts.every((each) => each.value === undefined && findEarlier(each).length > 0);
   }
 
   /** Returns the claim's result. */

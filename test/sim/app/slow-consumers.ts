@@ -105,7 +105,7 @@ export class SlowConsumers {
       "till",
       "email",
       (change, context) => this.#sendEmail(id, node, change, context),
-      { from: this.#from },
+      { from: this.#from, migrations: "skip" },
     );
     this.#emails.set(id, { node, consumer });
     if (!this.#copying.has(node)) this.#subscribeCopy(node);

@@ -98,11 +98,11 @@ test("an evicted error.claim is refused and takes no number", async () => {
   const cluster = await FailoverCluster.start({ server: { claims: { maxSessions: 5 } } });
   try {
     const client = cluster.client();
-    const claims: (string | undefined)[] = [];
+    const claims: string[] = [];
     for (let calls = 0; calls < 8; calls++) {
       await client.getSeq("other");
       const error = await abortAfter(cluster, client, 0.05);
-      claims.push(error instanceof OracleError ? error.claim : undefined);
+      claims.push((error instanceof OracleError && error.claim) || "");
       await cluster.pass(100);
     }
     const settled = [];

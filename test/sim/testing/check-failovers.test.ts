@@ -100,7 +100,7 @@ describe("a command", () => {
       act(_tables, mood: string, tx) {
         if (mood === "throws") throw new RangeError("bad mood");
         if (mood === "refuses") throw tx.refuse("not today");
-        tx.nextNumber(mood);
+        return tx.nextNumber(mood);
       },
     },
   });

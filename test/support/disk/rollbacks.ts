@@ -13,9 +13,7 @@ const books = defineMachine({
   sharedSequences: ["*"],
   commands: {
     issue: (_, key: string, tx) => tx.nextNumber(key, { first: 1n }),
-    issueEach(_, keys: string[], tx) {
-      for (const key of keys) tx.nextNumber(key, { first: 1n });
-    },
+    issueEach: (_, keys: string[], tx) => keys.map((key) => tx.nextNumber(key, { first: 1n })),
     stamp: ({ rows }, _: undefined, tx) => {
       rows.set(0, "stamped");
       return tx.timestamp;

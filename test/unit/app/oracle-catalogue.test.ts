@@ -27,9 +27,9 @@ test("`first` starts a new sequence whichever client is first, and changes no ot
     [oracle, other].map((each) => each.getSeq("a", 1, { first: 1n })),
   );
   expect(raced.map(({ start }) => start).sort()).toEqual([1n, 2n]);
-  const requests = ["a", "b", "restored"].map((key) => ({ key, count: 1, first: 7n }));
+  const requests = ["a", "b", "restored"].map((key) => ({ key, count: 1, first: 2n }));
   const blocks = await other.getSeqBatch([...requests, { key: "c", count: 1 }], { claim: "x" });
-  expect(blocks.map(({ start }) => start)).toEqual([3n, 7n, 100n, 0n]);
+  expect(blocks.map(({ start }) => start)).toEqual([3n, 2n, 100n, 0n]);
 });
 
 test("initSeq sets the first value until a value is allocated, and peekSeq shows it", async () => {

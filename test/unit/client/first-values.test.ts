@@ -39,7 +39,7 @@ test.each([true, false])(
   "callers of a key share one creation and keep their order (checkSequences: %s)",
   async (checkSequences) => {
     const { client, settle, count } = start({ checkSequences });
-    const calls = [FIRST, undefined, { first: 50n }, FIRST].map((options) =>
+    const calls = [FIRST, undefined, { first: 0n }, FIRST].map((options) =>
       client.getSeq("k", 1, options),
     );
     expect(await settle(...calls)).toEqual([1n, 2n, 3n, 4n]);

@@ -107,7 +107,7 @@ test("a path selects exactly the key that it spells", async () => {
     ["a/b", "a/b"],
     ["a%2F..%2Fc", "a/../c"],
     ["gr%C3%B6%C3%9Fe", "größe"],
-    ["a+b%2520", "a+b%20"],
+    ["a%2Bb%2520", "a+b%20"],
     ["a%2Fnext", "a/next"],
     ["next", "next"],
     ["...", "..."],
@@ -116,6 +116,15 @@ test("a path selects exactly the key that it spells", async () => {
     expect(body).toMatchObject({ key, start: "0", known: false });
     expect((await send(`GET /v1/sequences/${path}`)).body).toMatchObject({ key, next: "1" });
   }
+});
+
+test("a bare + selects an existing key, but creates none, because it may stand for a space", async () => {
+  const { send } = await startApi();
+  const take = (path: string, claim: string) =>
+    send(`POST /v1/sequences/${path}/next`, claimed(claim, { first: 1 }));
+  expect(await take("acme+corp", "a")).toMatchObject(problem(400, INVALID, "%2B"));
+  expect((await take("acme%2Bcorp", "a")).body).toMatchObject({ start: "1", known: false });
+  expect((await take("acme+corp", "b")).body).toMatchObject({ key: "acme+corp", start: "2" });
 });
 
 test("a new key with a byte order mark is refused, and not read as the key without it", async () => {

@@ -18,7 +18,11 @@ const RESULT = { position: 0, padding: new Uint8Array(2) };
 test("the digests of a claim never change", () => {
   const z = [1, -1.5, 2n, "é", null, undefined, true];
   const input = copyValue("an input", { z, a: new Date(7), b: Uint8Array.of(1), c: {} });
-  expect(digestClaim("order-é", "alice", "append", input)).toBe(fixture.digests);
+  const withoutUser = digestClaim("order-é", undefined, "append", input);
+  expect(withoutUser).toBe("0r27GlGUe2ec_OEOhtca0hgIoC");
+  expect(digestClaim("order-é", "alice", "append", input)).toBe(
+    `${fixture.digests}.${withoutUser}`,
+  );
 });
 
 test("a row is read and written identically, with its result or without it", () => {

@@ -21,7 +21,7 @@ test("a claim belongs to one machine and one user", async () => {
   const remote = ["alice", "bob"].map((user) => cluster.connect({ user }).machines.shop);
   for (const _ of ["first", "repeat"]) {
     const numbers: number[] = [];
-    for (const caller of [local.shop, local.other, ...remote]) {
+    for (const caller of [...remote, local.shop, local.other]) {
       numbers.push(await caller.pay("tea", { claim: "a" }));
     }
     expect(numbers).toEqual([1, 2, 3, 4]);

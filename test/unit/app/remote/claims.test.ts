@@ -1,6 +1,12 @@
 /** A claim means the same to every caller of a command, and no interface ignores one. */
 import { expect, test } from "vitest";
-import { type CommandOptions, defineMachine, table } from "../../../../src/app/index.ts";
+import {
+  type CommandOptions,
+  command,
+  defineMachine,
+  type Transaction,
+  table,
+} from "../../../../src/app/index.ts";
 import { ANONYMOUS_CALLER } from "../../../../src/lib/grpc/core/service.ts";
 import { formatValue } from "../../../../src/machine/json/format.ts";
 import { parseValue } from "../../../../src/machine/json/parse.ts";
@@ -51,7 +57,7 @@ test("a claim and its input are one call on a node, through connect and as JSON"
   const callers = listCallers(cluster);
   const claims = [
     ...["a+b", "a b", "a%20b", "a%2Bb", "100%", "a@b", "a+tax", "a,b", '"a"', "a", "claim=a"],
-    ...["é", "e\u0301", "注文-17", "👩‍👧", "é".repeat(128), "nullable", "A"],
+    ...["é", "e\u0301", "注文-17", "👩‍👧", "é".repeat(128), "nullable", "A", "order-17/null"],
   ];
   const values = [1.5, -0, 2 ** 53, 1n, "é", null, undefined, new Date(1), Buffer.of(1), [{}]];
   for (const [index, claim] of claims.entries()) {
@@ -100,7 +106,9 @@ const BAD_CLAIMS: readonly (readonly [claim: unknown, text: string])[] = [
   ["a\r", '"a\\r" has padding or an invisible character'],
   ...[" a", "a ", "\ufeffa", "a\0b"].map((claim) => [claim, "padding"] as const),
   ...["a\ud800", "M\ufffdller"].map((claim) => [claim, "UTF-8"] as const),
-  ...["None", "order-undefined", `pay/${{}}`].map((claim) => [claim, "missing"] as const),
+  ...["None", "order-undefined", "v2/order-null", `pay/${{}}`].map(
+    (claim) => [claim, "missing"] as const,
+  ),
   [undefined, "undefined"],
   [null, "null"],
 ];
@@ -146,56 +154,64 @@ test("a claim in the wrong place is refused", async () => {
   await expect(twice).rejects.toMatchObject(invalid("several claims"));
 });
 
-const desk = defineMachine({
-  state: { rows: table<number, unknown>() },
-  commands: {
-    open: ({ rows }) => void rows.set(rows.size, true),
-    ticket: (_state, _input: unknown, tx) => tx.nextNumber("tickets"),
-    store: ({ rows }, input: unknown) => void rows.set(rows.size, input),
-    file: ({ rows }, { claim }: { claim: string } = { claim: "none" }) =>
-      void rows.set(rows.size, claim),
-    skip: (_state, _input: unknown) => "closed",
-  },
-});
-
-test("a claim in the place of an input that the command ignores changes nothing", async () => {
-  const exposed = { desk: ["open", "ticket"] };
-  await using cluster = await TestCluster.start({ machines: { desk }, expose: exposed });
+test("a claim in the input of an unclaimed call is refused, with no effect", async () => {
+  await using cluster = await TestCluster.start({ machines, expose });
+  using pods = new Pods();
   const follower = cluster.node(cluster.leader === 1 ? 2 : 1);
-  for (const { machines } of [follower, cluster.connect()]) {
-    for (const name of ["open", "ticket"] as const) {
-      for (const options of [{ claim: "a" }, { claim: "a", deadlineMs: 5_000 }]) {
-        await expect(machines.desk[name](options as never)).rejects.toMatchObject({
-          code: "TSO_COMMAND_REFUSED",
-          detail: expect.stringContaining(`${name}(undefined, { claim })`),
-        });
-      }
+  const embedded = await pods.start(machines);
+  const callers = [
+    ...[follower, cluster.connect(), embedded].map((each) => each.machines.till.pay),
+    (input: unknown) => callWithJson(cluster, "pay", input, []),
+  ];
+  for (const pay of callers) {
+    for (const input of [{ claim: "a" }, { claim: 17, cents: 1 }, { claim: undefined }]) {
+      await expect(pay(input)).rejects.toMatchObject(invalid("field claim"));
     }
   }
-  expect(await follower.read(({ desk }) => desk.rows.size)).toBe(0);
-  expect(await follower.machines.desk.ticket(undefined, { claim: "a" })).toBe(0n);
-});
-
-test("embedded machines refuse a misplaced claim too", async () => {
-  using pods = new Pods();
-  const { machines } = await pods.start({ desk });
-  await expect(machines.desk.ticket({ claim: "a" } as never)).rejects.toMatchObject({
-    code: "TSO_COMMAND_REFUSED",
-    detail: expect.stringContaining("ticket(undefined, { claim })"),
-  });
-  expect(await machines.desk.ticket(undefined, { claim: "a" })).toBe(0n);
+  expect([await follower.queries.till.count(), await callers[2]?.(1)]).toEqual([0, 1]);
 });
 
 test("an input may have a field that is named claim", async () => {
-  await using cluster = await TestCluster.start({ machines: { desk }, nodes: 1 });
-  const node = cluster.node(1);
-  const { store, file, skip, ticket } = node.machines.desk;
-  const input = { claim: "insured-17" };
-  await store(input);
-  await file(input);
-  expect(await node.read(({ desk }) => [...desk.rows.values()])).toEqual([input, "insured-17"]);
-  expect(await skip(input)).toBe("closed");
-  expect(await ticket({ claim: "insured-17", cents: 100 })).toBe(0n);
+  await using cluster = await TestCluster.start({ machines, expose, nodes: 1 });
+  const results: unknown[] = [];
+  for (const { pay } of [cluster.node(1).machines.till, cluster.connect().machines.till]) {
+    results.push(await pay({ claim: "insured-17" }, {}), await pay({ claim: { cents: 100 } }));
+    results.push(await pay({ claim: "insured-17" }, { claim: "a" }));
+  }
+  results.push(await callWithJson(cluster, "pay", { claim: "insured-17" }, ["claim=a"]));
+  expect(results).toEqual([1, 2, 3, 4, 5, 3, 3]);
+});
+
+test("an exact retry gets its first result, although a new schema refuses it", async () => {
+  let isStrict = false;
+  const validate = (value: unknown) => (isStrict ? { issues: [{ message: "no" }] } : { value });
+  const pay = command(
+    { "~standard": { validate } },
+    (_: unknown, _input: unknown, tx: Transaction) => tx.nextNumber("receipts", { first: 1n }),
+  );
+  const strict = { till: defineMachine({ state: {}, commands: { pay } }) };
+  await using cluster = await TestCluster.start({ machines: strict, expose: { till: ["pay"] } });
+  using pods = new Pods();
+  const callers = [...listCallers(cluster as never), (await pods.start(strict)).machines.till.pay];
+  for (const each of callers) expect(await each("old", { claim: "a" })).toBe(1n);
+  isStrict = true;
+  for (const each of callers) {
+    expect(await each("old", { claim: "a" })).toBe(1n);
+    await expect(each("new", { claim: "a" })).rejects.toMatchObject({ code: "TSO_CLAIM_DIFFERS" });
+    await expect(each("old", { claim: "b" })).rejects.toMatchObject(invalid("no"));
+  }
+});
+
+test("a claim from before the access rules runs no second time, and shows no result", async () => {
+  const access = { shop: { call: { till: true } } } as const;
+  await using cluster = await TestCluster.start({ machines, expose, access });
+  expect(await cluster.node(1).machines.till.pay("tea", { claim: "a" })).toBe(1);
+  for (const id of cluster.ids) {
+    const { pay } = cluster.connect({ user: "shop" }, [id]).machines.till;
+    await expect(pay("tea", { claim: "a" })).rejects.toMatchObject({ code: "TSO_CLAIM_DIFFERS" });
+  }
+  const { pay } = cluster.connect({ user: "shop" }).machines.till;
+  expect(await pay("another user's order", { claim: "a" })).toBe(2);
 });
 
 test.each(["a node", "connect"])(

@@ -1,4 +1,5 @@
 /** How the command, the status page and the metrics describe an application's machines. */
+
 import { expect, test } from "vitest";
 import { CommandMeter } from "../../../../src/app/calls/command-meter.ts";
 import {
@@ -8,6 +9,7 @@ import {
 } from "../../../../src/cli/status/machines.ts";
 import type { ArchiveState } from "../../../../src/lib/gen/tsoracle/node/v1/node.ts";
 import type { LogMachineStatus, LogStatus } from "../../../../src/log-status.ts";
+import { CLAIMS_TABLE } from "../../../../src/machine/tables/catalog.ts";
 import { StatusHistory } from "../../../../src/server/monitoring/history.ts";
 import { ARCHIVE_SERIES } from "../../../../src/server/monitoring/metrics/archive-series.ts";
 import { MACHINE_SERIES } from "../../../../src/server/monitoring/metrics/machine-series.ts";
@@ -65,6 +67,12 @@ test("the table groups the nodes by machine, and lists other channels as hand-wr
     "ledger   1     2       3        1,234  -       version 3 waits for node 2",
     "ledger   2     2       2        1,234  3 MiB   active",
   ]);
+});
+
+test("the table shows how much of the memory the claims take", () => {
+  const bytes = { invoices: 2 ** 20, balances: 0, [CLAIMS_TABLE]: 2 ** 21 };
+  const log = logStatus({ channels: ["oracle", "ledger"], machines: [{ ...LEDGER, bytes }] });
+  expect(formatMachines([logMessage(log)]).at(-1)).toMatch(/1,234 +3 MiB \(claims: 2 MiB\)/);
 });
 
 test("the metrics describe each machine", () => {

@@ -290,41 +290,6 @@ export const HealthListResponse_StatusesEntry: MessageFns<HealthListResponse_Sta
   },
 };
 
-export type HealthDefinition = typeof HealthDefinition;
-export const HealthDefinition = {
-  name: "Health",
-  fullName: "grpc.health.v1.Health",
-  methods: {
-    /** The state of one service; of the whole node for "". NOT_FOUND for a name that is not listed. */
-    check: {
-      name: "Check",
-      requestType: HealthCheckRequest as typeof HealthCheckRequest,
-      requestStream: false,
-      responseType: HealthCheckResponse as typeof HealthCheckResponse,
-      responseStream: false,
-      options: {},
-    },
-    /** The state of every service. */
-    list: {
-      name: "List",
-      requestType: HealthListRequest as typeof HealthListRequest,
-      requestStream: false,
-      responseType: HealthListResponse as typeof HealthListResponse,
-      responseStream: false,
-      options: {},
-    },
-    /** The state of one service, and then each change. */
-    watch: {
-      name: "Watch",
-      requestType: HealthCheckRequest as typeof HealthCheckRequest,
-      requestStream: false,
-      responseType: HealthCheckResponse as typeof HealthCheckResponse,
-      responseStream: true,
-      options: {},
-    },
-  },
-} as const;
-
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;

@@ -906,64 +906,6 @@ export const CapabilityReport: MessageFns<CapabilityReport> = {
   },
 };
 
-export type MembershipAdminDefinition = typeof MembershipAdminDefinition;
-export const MembershipAdminDefinition = {
-  name: "MembershipAdmin",
-  fullName: "tsoracle.admin.v1.MembershipAdmin",
-  methods: {
-    listMembers: {
-      name: "ListMembers",
-      requestType: ListMembersRequest as typeof ListMembersRequest,
-      requestStream: false,
-      responseType: MembershipView as typeof MembershipView,
-      responseStream: false,
-      options: {},
-    },
-    /** The next four methods change nothing. They return UNSUPPORTED with the equivalent command. */
-    addLearner: {
-      name: "AddLearner",
-      requestType: AddLearnerRequest as typeof AddLearnerRequest,
-      requestStream: false,
-      responseType: ChangeResponse as typeof ChangeResponse,
-      responseStream: false,
-      options: {},
-    },
-    promote: {
-      name: "Promote",
-      requestType: PromoteRequest as typeof PromoteRequest,
-      requestStream: false,
-      responseType: ChangeResponse as typeof ChangeResponse,
-      responseStream: false,
-      options: {},
-    },
-    removeNode: {
-      name: "RemoveNode",
-      requestType: RemoveNodeRequest as typeof RemoveNodeRequest,
-      requestStream: false,
-      responseType: ChangeResponse as typeof ChangeResponse,
-      responseStream: false,
-      options: {},
-    },
-    activateFormat: {
-      name: "ActivateFormat",
-      requestType: ActivateFormatRequest as typeof ActivateFormatRequest,
-      requestStream: false,
-      responseType: ChangeResponse as typeof ChangeResponse,
-      responseStream: false,
-      options: {},
-    },
-    /** Reports the log formats that each member supports, as known to the queried node. */
-    reportCapabilities: {
-      name: "ReportCapabilities",
-      requestType: ReportCapabilitiesRequest as typeof ReportCapabilitiesRequest,
-      requestStream: false,
-      responseType: CapabilityReport as typeof CapabilityReport,
-      responseStream: false,
-      options: {},
-    },
-  },
-} as const;
-
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;

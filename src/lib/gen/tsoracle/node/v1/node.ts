@@ -461,6 +461,11 @@ export interface InitSeqResponse {
 export interface CreateSeqRequest {
   key: string;
   first: bigint;
+  /**
+   * The claim of the request that follows. If the sequence has stored it, a lower next value is
+   * accepted, because that request takes no new value.
+   */
+  claim?: string | undefined;
 }
 
 export interface CreateSeqResponse {
@@ -3103,7 +3108,7 @@ export const InitSeqResponse: MessageFns<InitSeqResponse> = {
 };
 
 function createBaseCreateSeqRequest(): CreateSeqRequest {
-  return { key: "", first: 0n };
+  return { key: "", first: 0n, claim: undefined };
 }
 
 export const CreateSeqRequest: MessageFns<CreateSeqRequest> = {
@@ -3116,6 +3121,9 @@ export const CreateSeqRequest: MessageFns<CreateSeqRequest> = {
         throw new globalThis.Error("value provided for field message.first of type uint64 too large");
       }
       writer.uint32(16).uint64(message.first);
+    }
+    if (message.claim !== undefined) {
+      writer.uint32(26).string(message.claim);
     }
     return writer;
   },
@@ -3147,6 +3155,14 @@ export const CreateSeqRequest: MessageFns<CreateSeqRequest> = {
             }
 
             message.first = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.claim = reader.string();
             continue;
           }
         }
@@ -5901,7 +5917,7 @@ export const NodeServiceDefinition = {
     },
     /**
      * Creates a sequence with this first value, unless the key exists. Returns the sequence in either
-     * case, so the call is safe to retry.
+     * case, so the call is safe to retry. Fails with INVALID_ARGUMENT if the next value is lower.
      */
     createSeq: {
       name: "CreateSeq",

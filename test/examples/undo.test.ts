@@ -1,5 +1,5 @@
 /** Runs the commands of the pages on repairs and archives against a real incident. */
-import { readFileSync, writeFileSync } from "node:fs";
+import { cpSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { defineMachine, startNode, table } from "../../src/app/index.ts";
@@ -89,6 +89,8 @@ async function correctRows({ cwd, node, operator }: Incident): Promise<void> {
 
 async function restoreEarlierPoint({ cwd, operator }: Incident): Promise<void> {
   writeFileSync(join(cwd, "next.csv"), "key,next\ninvoices,3\n");
+  const filter = (path: string) => !statSync(path).isSocket();
+  cpSync(join(cwd, "archive"), join(cwd, "archive-1"), { recursive: true, filter });
   await operator.follow("./restored");
   expect(await issueOn(cwd, "restored")).toEqual({ "order-1": 1n, "order-3": 3n });
 }
@@ -168,11 +170,11 @@ function readProcedures(): string {
   const recovery = readFile("docs/operations/application-recovery.md");
   const restoreSection = /^## Restore an earlier point.*?^## /ms;
   const growthStep = /^8\. .*?^9\. /ms;
-  // This incident has one archive, and its node keeps running on ./data.
+  // This incident has one archive, which is copied, because its node keeps running on ./data.
   const restore = [restoreSection, growthStep].map((part) =>
     (part.exec(recovery)?.[0] ?? "")
       .replace("./data", "./restored")
-      .replace(/archive-1.*/, "archive"),
+      .replace(/archive-1.*/, "archive-1"),
   );
   return [readFile("docs/operations/undo.md"), ...restore, ...archives]
     .join("\n")

@@ -1,4 +1,5 @@
 /** `import`, `tables` and `archive verify` on the archives of real nodes. */
+
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import {
@@ -25,6 +26,7 @@ import {
   table,
 } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/lib/base/logger.ts";
+import { isLocked } from "../../../src/lib/disk/lock.ts";
 import { nodeDisk } from "../../../src/lib/disk/node-disk.ts";
 import { DAY_MS } from "../../../src/lib/platform/format.ts";
 import { appendFeed } from "../../support/disk/bare-archive.ts";
@@ -273,7 +275,7 @@ test("verify fails for lag and for damage in any base, and only warns of a stray
 test("an archive that a node still writes is restored only as a drill", async () => {
   await recordIncident();
   const { node } = await start();
-  await using _ = node;
+  await expect.poll(() => isLocked(at("archive/_bases")), { timeout: 20_000 }).toBe(true);
   const refused = await restore("--skip=0");
   expect(refused).toMatchObject({ code: 1, stderr: expect.stringContaining("--drill") });
   const options = { archive: at("archive"), directory: at("copy") };

@@ -193,9 +193,11 @@ describe.concurrent("client commands", () => {
     );
   });
 
-  test("seq next --first applies only to a new sequence", async () => {
+  test("seq next --first starts a new sequence, and is a floor for an existing one", async () => {
     const next = (first: string) => linesOf(ask("seq", "next", "from 1", "--first", first));
-    expect([await next("1"), await next("50")]).toEqual([["1"], ["2"]]);
+    expect([await next("1"), await next("1")]).toEqual([["1"], ["2"]]);
+    const refused = { code: 2, stderr: expect.stringMatching(/ 50\b.* 3\b/) };
+    expect(await ask("seq", "next", "from 1", "--first", "50")).toMatchObject(refused);
   });
 
   test("lease list prints the ID, quoted holder, holder epoch, expiry and state", async () => {

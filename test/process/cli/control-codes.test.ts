@@ -145,7 +145,7 @@ test("programs read exact values", async () => {
 
   writeFileSync(join(cwd, "list"), (await run("seq list")).stdout);
   const other = `--endpoints ${(await processes.serve(processes.directory())).address}`;
-  expect(await run(`seq init --from list ${other}`)).toMatchObject({ code: 0 });
+  expect(await run(`seq init --from list --values next ${other}`)).toMatchObject({ code: 0 });
   expect((await run(`seq peek TEXT ${other}`)).stdout).toBe("5\n");
 });
 

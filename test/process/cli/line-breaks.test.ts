@@ -19,10 +19,6 @@ function expectRefusal(ended: Ended, name: string, existing: string): void {
   expectUsageError(ended, [JSON.stringify(name), JSON.stringify(existing)]);
 }
 
-function warned(name: string) {
-  return { code: 0, stderr: expect.stringContaining(JSON.stringify(name)) };
-}
-
 describe("keys and claims", () => {
   const operator = createToken();
   let address: string;
@@ -61,7 +57,9 @@ describe("keys and claims", () => {
 
   test("a list creates two keys that look alike, and seq init then accepts both", async () => {
     const list = fileOf("twins.tsv", "twin\t1\t1\ntwin\\r\t5\t5\n");
-    expect(await run(["seq", "init", "--from", list])).toMatchObject({ code: 0 });
+    expect(await run(["seq", "init", "--from", list, "--values", "next"])).toMatchObject({
+      code: 0,
+    });
     expect(await run(["seq", "init", "--first", "5", "twin\r"])).toMatchObject({ stdout: "5\n" });
   });
 
@@ -71,12 +69,11 @@ describe("keys and claims", () => {
     expectRefusal(await run(["seq", "next", "2028"]), "2028", "2028\r");
   });
 
-  test("a claim does not get a second number, but a new one is granted", async () => {
-    const take = (claim: string) => run(["seq", "next", "invoices", "--claim", claim]);
-    expectRefusal(await take("order-1\r"), "order-1\r", "order-1");
-    expect(await take("order-2\r")).toMatchObject({ ...warned("order-2\r"), stdout: "1\n" });
-    expect(await take("order-2\r")).toMatchObject({ code: 0, stdout: "1\n", stderr: "" });
-    const ofNewKey = await run(["seq", "next", "new", "--claim", "order-1\r"]);
-    expect(ofNewKey).toMatchObject(warned("order-1\r"));
+  test("a claim with a line break takes no number", async () => {
+    for (const claim of ["order-1\r", "order-2\r"]) {
+      const ended = await run(["seq", "next", "invoices", "--claim", claim]);
+      expectUsageError(ended, [JSON.stringify(claim)]);
+    }
+    expect((await run(["seq", "peek", "invoices"])).stdout).toBe("1\n");
   });
 });

@@ -75,7 +75,7 @@ describe("a file of sequences", () => {
     expect(listed).toBe(
       ["-late\t7\t12", "a\\tb\\\\n\\r\\n\t7\t12", "münchen\t7\t12", "orders\t7\t12", ""].join("\n"),
     );
-    const from = ["init", "--from", fileOf(listed)];
+    const from = ["init", "--from", fileOf(listed), "--values", "next"];
     expect(await seq(from, next.address)).toMatchObject({
       code: 0,
       stdout: "4 sequences: 4 set, 0 already set\n",

@@ -58,7 +58,7 @@ async function start(options: Pick<NodeOptions, "access"> = {}) {
     directory: path("data"),
     init: true,
     logger: silentLogger,
-    machines: { shop, notes },
+    machines: { shop, notes: { ...notes } },
     oracle: { listen },
   });
   onTestFinished(() => node.close());

@@ -17,11 +17,13 @@ afterAll(() => processes.end());
 
 test.each([
   "undefined",
+  "order-undefined",
+  "order-null",
   "null",
   "<nil>",
   "[object Promise]",
   "00000000-0000-0000-0000-000000000000",
-])("every entrance refuses the claim %s, but not a claim that contains it", async (claim) => {
+])("every entrance refuses the claim %s, and no other request of its batch", async (claim) => {
   const { server, close } = await serve({ httpListen: "127.0.0.1:0" });
   onTestFinished(close);
   const client = OracleClient.connect(addressOf(server));
@@ -41,10 +43,10 @@ test.each([
       detail: expect.stringMatching(reason),
     });
   }
-  expect(await claimRaw(addressOf(server), [`a${claim}`, claim, `${claim}a`])).toMatchObject([
-    { starts: [0n] },
+  expect(await claimRaw(addressOf(server), ["annulled", claim, "order-17/null"])).toMatchObject([
+    { starts: [7n] },
     { refusal: { code: Status.INVALID_ARGUMENT, message: expect.stringMatching(reason) } },
-    { starts: [1n] },
+    { starts: [8n] },
   ]);
 });
 

@@ -208,7 +208,7 @@ async function adopt(billing: Billing): Promise<void> {
   await runBlock(page, "GRANT");
   const withoutPosted = postgresTable({ pool, name: billing.type.name });
   await expect(client.numbering({ table: withoutPosted }).sweep()).rejects.toThrow(
-    "permission denied",
+    "columns.posted",
   );
   await billing.issue(oldDraft);
   await newRelease.progress();

@@ -124,10 +124,11 @@ describe("invalid input", () => {
   ])("a row with the ID %s takes nothing, but is audited", async (id, reason) => {
     await oracle.client.getSeq("other", 1); // opens session 1
     const error = invalid(reason);
-    await expect(numbering().assign({ id, key: "k" })).rejects.toMatchObject(error);
     table.insert(id);
+    await expect(numbering().assign({ id, key: "k" })).rejects.toMatchObject(error);
     expect(await numbering().sweep()).toMatchObject({ numbered: 0, failed: [{ error }] });
-    expect(await oracle.client.peekSeq("k")).toBeUndefined();
+    const sequence = await oracle.client.peekSeq("k");
+    expect(sequence?.next).toBe(sequence?.first);
     expect(await numbering().audit("k", () => table.read())).toMatchObject({ pending: [{ id }] });
   });
 

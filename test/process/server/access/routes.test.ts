@@ -22,7 +22,7 @@ const OPEN = "GET /v1/openapi.json";
 const TABLE: Readonly<Record<string, Row>> = {
   "POST /v1/timestamps": { rules: ["timestamps"], allowed: ["clock", "worker", "blog"] },
   "POST /v1/sequences/{key}/next": {
-    rules: ["create", "take"],
+    rules: ["read", "create", "take"],
     allowed: ["shop"],
     body: { claim: "order-1", first: 1 },
   },

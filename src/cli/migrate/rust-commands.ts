@@ -49,6 +49,13 @@ function translate(args: readonly string[]): string | undefined {
         `${command} ${quoteForShell(flags.get("--id") ?? "ID")}`,
         without(flags, ["--id"]),
       );
+    case "admin members":
+      if (!flags.has("--capabilities")) return undefined;
+      return formatSuggestion(
+        "a separate command lists the formats that each member supports",
+        "admin capabilities",
+        without(flags, ["--capabilities"]),
+      );
     case "admin activate-format":
       return formatSuggestion(
         "a format is activated automatically once all members support it; to see the supported formats, run",

@@ -89,6 +89,37 @@ test("a new server continues from an openraft cluster, and clients follow immedi
   expect(after >> 18n).toBeGreaterThan(promised);
 });
 
+test.each([
+  ["below the shortest lease", 4_000n, 0n],
+  ["that earlier leases have exceeded", 10_000n, 3_600_000n],
+])(
+  "a cluster with a lead limit %s is covered, or loses no number",
+  async (_, leadLimitMs, aheadMs) => {
+    const old = await oldCluster({ epoch: epoch(1n), next: { a: 5n }, leadLimitMs });
+    old.highWater += aheadMs;
+    old.hasNoSafePoint = true;
+    const move = new Move();
+    expect(await move.run(old.endpoints, ["a"], STOPPED, "--timeout=1s")).toMatchObject({
+      code: 3,
+    });
+    expect(old.asked).toEqual([]);
+    old.hasNoSafePoint = false;
+    const { stdout } = await move.run(old.endpoints, ["a"], STOPPED, "--json");
+    expect(BigInt(JSON.parse(stdout).highWater)).toBeGreaterThanOrEqual(old.highWater);
+    expect(old.asked).toEqual(["a"]);
+  },
+);
+
+test.each([
+  [{ leadLimitMs: 10_000n }, "TSO_OVERLOADED"],
+  [{ leases: "inactive" }, "TSO_NOT_ACTIVE"],
+] as const)("the client does not call the refusal of %o a fencing", async (options, code) => {
+  const old = await oldCluster({ epoch: epoch(1n), ...options });
+  old.highWater += 3_600_000n;
+  const lease = connect(old.endpoints).acquireLease("a", { holderEpoch: 1n });
+  await expect(lease).rejects.toMatchObject({ code, outcome: "not-applied" });
+});
+
 test("no request is sent before the callers are stopped, and none is sent twice", async () => {
   const old = await oldCluster({ epoch: epoch(1n), next: { a: 5n, b: 5n }, maxKeys: 2 });
   const move = new Move();

@@ -7,6 +7,7 @@ import { epochParts } from "../../../src/lib/base/epoch.ts";
 import {
   AcquireLeaseRequest,
   AcquireLeaseResponse,
+  GetCurrentMaxSafeResponse,
   GetSafeFrontierResponse,
   GetSeqRequest,
   GetSeqResponse,
@@ -28,6 +29,8 @@ export interface OldClusterOptions {
   readonly leases?: "active" | "inactive" | "none";
   readonly next?: Readonly<Record<string, bigint>>;
   readonly maxKeys?: number;
+  /** The `--timestamp-lead-limit` of release 4.0.0. */
+  readonly leadLimitMs?: bigint;
 }
 
 export class OldCluster {
@@ -35,6 +38,8 @@ export class OldCluster {
   readonly asked: string[] = [];
   /** Answers about these keys are lost, once for each time that they are listed. */
   readonly lost: string[] = [];
+  /** Whether it reports the safe point 0, as while its leader changes. */
+  hasNoSafePoint = false;
   readonly next: Map<string, bigint>;
   /** The highest time that was promised to anybody, ms. */
   highWater = BigInt(Date.now()) + WINDOW_MS;
@@ -112,6 +117,11 @@ export class OldCluster {
           }).finish(),
         );
       }),
+      method("GetCurrentMaxSafe", (_, call) => {
+        const maxSafePhysicalMs = this.hasNoSafePoint ? 0n : this.highWater - WINDOW_MS - 1n;
+        const safe = { maxSafePhysicalMs, epochHi: hi, epochLo: lo };
+        call.reply(GetCurrentMaxSafeResponse.encode(safe).finish());
+      }),
       method("GetSeq", (request, call) => this.#sequence(GetSeqRequest.decode(request), call)),
       method("AcquireLease", (request, call) =>
         this.#lease(AcquireLeaseRequest.decode(request), call),
@@ -144,7 +154,7 @@ export class OldCluster {
   }
 
   #lease({ ttlMs }: AcquireLeaseRequest, call: UnaryCall): void {
-    const { leases = "active", epoch } = this.#options;
+    const { leases = "active", epoch, leadLimitMs } = this.#options;
     const { floor, ceiling } = LEASE_TTL_MS;
     if (ttlMs < floor || ttlMs > ceiling) {
       return call.fail(
@@ -159,6 +169,13 @@ export class OldCluster {
       return call.fail(
         Status.FAILED_PRECONDITION,
         "lease format not yet activated (cluster at write version 6, requires 7)",
+      );
+    }
+    const now = BigInt(Date.now());
+    if (leadLimitMs !== undefined && (ttlMs > leadLimitMs || this.highWater >= now + leadLimitMs)) {
+      return call.fail(
+        ttlMs > leadLimitMs ? Status.INVALID_ARGUMENT : Status.FAILED_PRECONDITION,
+        `lease refused: end ${now + ttlMs} is more than the timestamp lead limit of ${leadLimitMs} ms ahead of the server clock ${now}`,
       );
     }
     this.highWater += 1n + ttlMs;

@@ -159,6 +159,10 @@ const replaced: readonly (readonly [line: string, instead: string])[] = [
     "tsoracle admin remove 4 --endpoint http://10.0.0.1:51002",
   ],
   [
+    "admin members --endpoint http://10.0.0.1:51002 --capabilities",
+    "tsoracle admin capabilities --endpoint http://10.0.0.1:51002",
+  ],
+  [
     "admin activate-format --endpoint http://10.0.0.1:51002 --target 5",
     "tsoracle admin capabilities --endpoint http://10.0.0.1:51002",
   ],

@@ -140,9 +140,6 @@ function describeRole(reply: CallOf<"getTs">["reply"] | undefined): {
 /** Returns the protocol violation in a non-leader's refusal, if any. */
 function refusalFault({ method, reply }: Call): string | undefined {
   if (reply.type !== "status" || reply.code !== Status.FAILED_PRECONDITION) return undefined;
-  if (method === "getCurrentMaxSafe" || method === "getSafeFrontier") {
-    return `refused ${method}, but a non-leader must answer it with zeros`;
-  }
   // GetTs may omit the trailer, and Rust servers also omit it for lease calls.
   if (reply.hint === undefined && reply.details === NOT_LEADER && method.startsWith("getSeq")) {
     return `refused ${method} as "not leader" without the leader-hint trailer`;

@@ -322,7 +322,6 @@ describe("reports a violation for", () => {
       /^nodes: .*cannot be decoded/,
       [call([0, 1], "getTs", { count: 1 }, notLeader(Uint8Array.of(255, 255)))],
     ],
-    [/^nodes: .*must answer it with zeros/, [call([0, 1], "getSafeFrontier", {}, notLeader())]],
     [/^clock: .* 10\.1 s ahead of this machine's clock, .* 10\.0 s/, [ts([0, 1], 10_101)]],
     [/^clock: .* 11\.0 s behind/, [ts([0, 1], -11_000)]],
   ];

@@ -68,3 +68,8 @@ describe("the advice about another file keeps the data:", () => {
     );
   });
 });
+
+test("the volume of Rust tsoracle's paxos driver is refused with the way to migrate it", async () => {
+  const disk = await diskWith("000004.log", "CURRENT", "LOCK", "MANIFEST-000005");
+  await expect(listSegments(disk, "/data")).rejects.toThrow("tsoracle takeover");
+});

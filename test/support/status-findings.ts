@@ -44,8 +44,6 @@ function toFacts(status: StatusResponse, application: Application | undefined): 
       })),
     },
     storeError: status.storeError,
-    windowLeftMs: 0,
-    highWaterMs: Number(status.highWaterMs),
     sequences: status.sequences,
     maxSequences: status.maxSequences,
     claims: claims === undefined || maxClaims === undefined ? undefined : { claims, maxClaims },

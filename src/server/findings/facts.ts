@@ -17,8 +17,7 @@ export interface ReadinessFacts {
 }
 
 export interface NodeFacts extends ReadinessFacts {
-  readonly windowLeftMs: number;
-  readonly highWaterMs: number;
+  readonly lead?: { readonly leadMs: number; readonly explainedMs: number } | undefined;
   readonly sequences: number;
   readonly maxSequences: number | undefined;
   readonly claims?: { readonly claims: number; readonly maxClaims: number } | undefined;

@@ -52,7 +52,7 @@ export function listFindings(
     findLimitProblems(facts),
     certificates.flatMap((each) => findCertificateProblems(each, nowMs)),
     added,
-    listNotes(facts, nowMs),
+    listNotes(facts),
   ].flat();
   return (["urgent", "warning", "note"] as const).flatMap((severity) =>
     found.filter((finding) => finding.severity === severity),

@@ -1,14 +1,14 @@
 /** The rules for notes, which inform an operator but need no action. */
 
-import { counted, HOUR_MS } from "../../lib/platform/format.ts";
+import { formatElapsed } from "../../lib/platform/format.ts";
 import type { NodeFacts } from "./facts.ts";
 import { type Finding, note } from "./finding.ts";
 
-/** A new leader starts above the last window, which extends at most an hour beyond the clock. */
-const AHEAD_MS = HOUR_MS + 60_000;
+/** A lead that exceeds the settings by less than this many ms can come from skew and failovers. */
+const TOLERANCE_MS = 60_000;
 
-export function listNotes(facts: NodeFacts, nowMs: number): readonly Finding[] {
-  const { waitingLimits, waitingReuse, serving, highWaterMs, windowLeftMs } = facts;
+export function listNotes(facts: NodeFacts): readonly Finding[] {
+  const { waitingLimits, waitingReuse, lead } = facts;
   const found: Finding[] = [];
   if (waitingLimits !== undefined) {
     found.push(
@@ -28,14 +28,12 @@ export function listNotes(facts: NodeFacts, nowMs: number): readonly Finding[] {
       ),
     );
   }
-  // Use the next timestamp, not the high water, which also covers the bounds of all leases.
-  const aheadMs = serving ? highWaterMs - windowLeftMs - nowMs : 0;
-  if (aheadMs > AHEAD_MS) {
+  if (lead !== undefined && lead.leadMs > lead.explainedMs + TOLERANCE_MS) {
     found.push(
       note(
         "timestamps-ahead",
-        `timestamps are ${counted(Math.round(aheadMs / HOUR_MS), "hour")} ahead of this machine's clock`,
-        "Timestamps remain unique and increasing. A new leader starts above the longest lease; if no lease is that long, a node's clock is or was wrong.",
+        `timestamps are reserved ${formatElapsed(lead.leadMs)} ahead of this machine's clock, but the settings explain only ${formatElapsed(lead.explainedMs)}`,
+        "Timestamps remain unique and increasing, and wait for the clock. Unless a restore, a migration or other settings caused this, a node's clock is or was wrong. With a lead limit, new leases are refused meanwhile.",
       ),
     );
   }

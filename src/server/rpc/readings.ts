@@ -39,6 +39,11 @@ export interface ServerReadings {
   /** How much of the timestamp window is left, in ms, or 0 if this node is not serving. */
   readonly windowLeftMs: number;
   readonly highWaterMs: number;
+  /**
+   * How far the high water is ahead of the clock, which is negative after a long pause, and the most
+   * that the settings explain. Absent unless this node serves.
+   */
+  readonly lead?: { readonly leadMs: number; readonly explainedMs: number } | undefined;
   readonly sequences: number;
   readonly maxSequences: number | undefined;
   readonly leases: number;
@@ -48,6 +53,10 @@ export interface ServerReadings {
   readonly commits: Histogram;
   /** Time to confirm leadership before a response from memory, in seconds. */
   readonly confirmations: Histogram;
+  /** Durations of all confirmations, including those that failed, in seconds. */
+  readonly confirmationRounds?: RecentValues | undefined;
+  /** The number of requests that were refused because a confirmation failed. */
+  readonly unconfirmedRequests?: number | undefined;
   /**
    * The number of leadership changes that the driver has reported, including loss of the leader.
    */
@@ -144,6 +153,7 @@ export function readingsOf({
     connectionsRefused: listener?.refusedTotal ?? 0,
     windowLeftMs: serving.windowLeftMs,
     highWaterMs: view.highWater,
+    lead: serving.lead,
     sequences: view.sequenceCount,
     maxSequences: view.limits?.maxKeys,
     leases: view.leaseCount,
@@ -157,6 +167,8 @@ export function readingsOf({
     },
     commits: measures.commits,
     confirmations: measures.confirmations,
+    confirmationRounds: measures.confirmationRounds,
+    unconfirmedRequests: measures.unconfirmedRequests,
     leadershipChanges: measures.leadershipChanges,
     takeOvers: measures.takeOvers,
     extensions: measures.extensions,

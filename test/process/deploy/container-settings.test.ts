@@ -79,6 +79,7 @@ describe("every option that the entrypoint passes", () => {
       const base = {
         WINDOW_AHEAD: "1s",
         FAILOVER_ADVANCE: "2s",
+        TIMESTAMP_LEAD_LIMIT: "30s",
         ...own,
         ...(name === "a node that joins" ? {} : tls),
       };

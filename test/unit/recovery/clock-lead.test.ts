@@ -71,28 +71,40 @@ function recover(tables: OracleTables, nowMs: number): Restored {
 }
 
 test.each([
-  ["after timestamps have caught up", (world: ServingWorld) => wait(world, 21)],
-  ["during a lease", (world: ServingWorld) => world.serving.acquireLease(LONGEST)],
-])("the restore of a backup %s exceeds all later grants", async (_, prepare) => {
+  ["at once", async () => undefined, 0],
+  ["while the lead ends", (world: ServingWorld) => wait(world, 15), 0],
+  ["during a lease", (world: ServingWorld) => world.serving.acquireLease(LONGEST), 0],
+  ["during a lease", (world: ServingWorld) => world.serving.acquireLease(LONGEST), 30],
+])("the restore of a backup %s exceeds all later grants (%#)", async (_, prepare, minutes) => {
   const world = await start(LEAD_MS);
   await prepare(world);
+  const leadMs = world.driver.view().clock - world.clock.now;
   const restore = backUp(world);
-  await wait(world, 30);
+  await wait(world, minutes);
   const highest = await grantHighest(world);
 
   expect(restore().highWater).toBeGreaterThan(highest);
-  expect(restore().highWater).toBeLessThan(highest + 2 * MINUTE_MS);
+  expect(restore().highWater).toBeLessThan(world.clock.now + leadMs + 7 * MINUTE_MS);
   expect(hasWarning(restore())).toBe(true);
 });
 
-test("a clock that was stored long before the backup shows only part of its lead", async () => {
-  const world = await start(LEAD_MS);
-  await wait(world, 15);
+test("a restore allows for a lead that only the backup's high water shows", async () => {
+  const world = await start(0);
+  world.clock.now += LEAD_MS;
+  await takeTimestamp(world);
+  world.clock.now -= LEAD_MS;
   const restore = backUp(world);
+  expect(restore().highWater).toBeGreaterThan(await grantHighest(world));
+});
+
+test("a backup from before a clock was wrong needs the option above", async () => {
+  const world = await start(0);
+  const restore = backUp(world);
+  world.clock.now += LEAD_MS;
   const highest = await grantHighest(world);
+  world.clock.now -= LEAD_MS;
 
   expect(restore().highWater).toBeLessThan(highest);
-  expect(hasWarning(restore())).toBe(true);
   expect(restore({ above: BigInt(highest) << 18n }).highWater).toBeGreaterThanOrEqual(highest);
 });
 

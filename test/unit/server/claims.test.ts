@@ -147,8 +147,8 @@ const keptWarnings = ({ log }: ServingWorld) =>
 
 test.each([
   { aheadMinutes: 0, isDropped: true },
-  { aheadMinutes: 5, isDropped: true },
-  { aheadMinutes: 7, isDropped: false },
+  { aheadMinutes: 7, isDropped: true },
+  { aheadMinutes: 15, isDropped: false },
   { aheadMinutes: 120, isDropped: false },
 ])(
   "after a start with the clock $aheadMinutes minutes ahead, recent claims are still taken",
@@ -156,7 +156,7 @@ test.each([
     const world = await startServing({ claims: { retentionMs: HOUR_MS } });
     world.clock.now -= aheadMinutes * 60_000;
     await take(world, claim("old", { sinceMs: world.clock.now }));
-    await passMinutes(world, 65);
+    await passMinutes(world, 70); // The stored clock loses up to 7 minutes of its lead.
     expect(world.driver.view().claims?.count).toBe(isDropped ? 0 : 1);
     expect(keptWarnings(world)).toHaveLength(isDropped ? 0 : 1);
     const sinceMs = world.clock.now - 0.4 * HOUR_MS;

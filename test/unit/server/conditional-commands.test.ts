@@ -76,6 +76,7 @@ describe("an exclusive lease", () => {
     const slow = Promise.withResolvers<"committed">();
     world.driver.script(slow.promise);
     const renewed = world.serving.renewLease(BigInt(id));
+    await settle();
     await world.elapse(100);
     const other = ask(world, 2n);
     await settle();

@@ -1,6 +1,7 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { DURATION_BOUNDS_S, Histogram } from "../../../src/lib/base/measures.ts";
+import { formatElapsed } from "../../../src/lib/platform/format.ts";
 import { type Finding, isDegrading } from "../../../src/server/findings/finding.ts";
 import { listFindings } from "../../../src/server/findings/list.ts";
 import { findPhaseProblems, readiness } from "../../../src/server/monitoring/health.ts";
@@ -161,8 +162,8 @@ describe("each warning gives its figures and a remedy", () => {
     ],
     [
       "note",
-      "timestamps are 3 hours ahead of this machine's clock",
-      { server: serverReadings({ highWaterMs: START_MS + 3 * 3_600_000 }) },
+      `timestamps are reserved ${formatElapsed(600_000)} ahead of this machine's clock, but the settings explain only ${formatElapsed(303_000)}`,
+      { server: serverReadings({ lead: { leadMs: 600_000, explainedMs: 303_000 } }) },
     ],
     [
       "note",
@@ -226,7 +227,7 @@ describe("each warning gives its figures and a remedy", () => {
   });
 });
 
-test("a one-day lease causes no clock warning until a new leader starts above its bound", async () => {
+test("a one-day lease explains a lead of a day, but not that of a clock that has jumped", async () => {
   const { serving, driver, clock } = await startServing({ leaseTtlCeilingMs: DAY_MS });
   const problems = (): readonly string[] =>
     warnings({
@@ -237,7 +238,11 @@ test("a one-day lease causes no clock warning until a new leader starts above it
   expect(problems()).toEqual([]);
   driver.lead();
   await settle();
-  expect(problems()).toEqual(["timestamps are 24 hours ahead of this machine's clock"]);
+  expect(problems()).toEqual([]);
+  clock.now += 2 * DAY_MS;
+  value(await serving.getTs(1));
+  clock.now -= 2 * DAY_MS;
+  expect(problems()).toEqual([expect.stringContaining(formatElapsed(2 * DAY_MS + 1_000))]);
 });
 
 test("the most urgent warning comes first", () => {

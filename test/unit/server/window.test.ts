@@ -424,6 +424,19 @@ describe("confirmation", () => {
     expect(world.serving.counters).toMatchObject({ timestampsIssued: 2, notLeader: 10 });
   });
 
+  test("counts as one round, and as a refusal for each of its requests if it fails", async () => {
+    const { serving, driver } = await startServing();
+    const { count } = serving.measures.confirmationRounds;
+    await serving.getTs(1);
+    driver.confirms = () => false;
+    await Promise.all([serving.getTs(1), serving.getTs(1), serving.getTs(1)]);
+    await serving.safePoint();
+    expect(serving.measures).toMatchObject({
+      confirmationRounds: { count: count + 3 },
+      unconfirmedRequests: 4,
+    });
+  });
+
   test("is required for everything that is answered from memory", async () => {
     const world = await startServing();
     world.driver.confirms = () => false;

@@ -15,6 +15,8 @@ export interface LeaseClockReading {
   readonly carries: "take-over" | "clock" | "no clock";
   /** Whether any leases were stored before the command. */
   readonly hadLeases: boolean;
+  /** Whether a wall clock may have been behind the stored clock by now, as after it is set back. */
+  readonly isSetBack?: boolean | undefined;
 }
 
 export interface LeaseClockRules {
@@ -66,8 +68,12 @@ export function findLeaseClockViolations<R extends LeaseClockReading>(
     if (reading.carries === "clock") first ??= reading;
     // Without leases, the clock does not need to be stored.
     if (first === undefined || (reading.carries === "no clock" && !reading.hadLeases)) continue;
+    // After a clock is set back, a lease may last a ninth longer, and only a lease can be late.
+    if (reading.isSetBack && !reading.hadLeases) first = reading;
     const byMs = lag - lagOf(first);
-    if (byMs > (reading.carries === "clock" ? ROUNDING_MS : slackMs)) {
+    const slowedMs = reading.isSetBack ? (reading.issuedAtMs - first.issuedAtMs) / 10 : 0;
+    const isExact = reading.carries === "clock" && !reading.isSetBack;
+    if (byMs > slowedMs + (isExact ? ROUNDING_MS : slackMs)) {
       found.push({ type: "late", earlier: first, later: reading, byMs });
     }
   }

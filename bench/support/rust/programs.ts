@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { CACHE, fail, locateBuild } from "../cache.ts";
 
-export const RUST_VERSION = "2.3.3";
+export const RUST_VERSION = "2.4.0";
 const ROOT = join(CACHE, `${RUST_VERSION}-openraft`);
 const SOURCE = fileURLToPath(new URL("client/", import.meta.url));
 const GIVEN = process.env["RUST_TSORACLE"] || undefined;

@@ -4,7 +4,7 @@
  * granted twice or skipped.
  */
 import * as fc from "fast-check";
-import { expect } from "vitest";
+import { expect, test } from "vitest";
 import { createPrng } from "../../../src/lib/base/prng.ts";
 import type { DirectoryLock } from "../../../src/lib/disk/disk.ts";
 import type { ConsensusDriver } from "../../../src/oracle/driver.ts";
@@ -101,6 +101,9 @@ property(
   fc.property(fc.noShrink(fc.nat()), interruptEachOperation),
   { runs: 1 },
 );
+
+test("a power cut in a resumed take-over cannot keep its renames and lose its journal", () =>
+  interruptEachOperation(1_461_100_911));
 
 async function interruptEachOperation(seed: number): Promise<void> {
   const left = await originalDisk();

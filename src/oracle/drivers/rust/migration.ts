@@ -148,6 +148,8 @@ async function seal({ disk, directory }: Place): Promise<void> {
 
 /** Step 4. */
 async function renameRest({ disk, directory }: Place, names: readonly string[]): Promise<void> {
+  // An interrupted run may have left the journal's name only in the page cache.
+  await disk.syncDirectory(directory);
   for (const name of names) await disk.rename(join(directory, name), join(directory, kept(name)));
   await disk.syncDirectory(directory);
 }

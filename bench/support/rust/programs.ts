@@ -3,7 +3,8 @@
  * cache directory.
  */
 import { execFileSync, spawnSync } from "node:child_process";
-import { copyFileSync, existsSync } from "node:fs";
+import { copyFileSync, cpSync, existsSync, globSync } from "node:fs";
+import { homedir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { CACHE, fail, locateBuild } from "../cache.ts";
@@ -29,12 +30,7 @@ const SOURCES = {
 /** Builds missing programs. If a tool is missing, prints what to install and exits with 2. */
 export function buildRustPrograms(): void {
   if (GIVEN !== undefined && !existsSync(GIVEN)) fail([`RUST_TSORACLE: there is no file ${GIVEN}`]);
-  if (!existsSync(RUST_SERVER)) {
-    cargo(`Rust tsoracle ${RUST_VERSION}, which needs libclang-dev and about half an hour`, [
-      ...["install", "tsoracle", "--version", RUST_VERSION, "--locked", "--root", ROOT],
-      ...["--no-default-features", "--features", "file,metrics,openraft"],
-    ]);
-  }
+  if (!existsSync(RUST_SERVER)) buildServer();
   if (!existsSync(RUST_CLIENT)) {
     const target = join(CACHE, "client");
     cargo("the Rust client program", [
@@ -43,6 +39,21 @@ export function buildRustPrograms(): void {
     ]);
     copyFileSync(join(target, "release", "original-client"), RUST_CLIENT);
   }
+}
+
+/** Uses the release's locked dependencies, except h2 0.4.16, which loses calls with 64 callers. */
+function buildServer(): void {
+  const what = `Rust tsoracle ${RUST_VERSION}, which needs libclang-dev and about half an hour`;
+  const source = join(CACHE, `${RUST_VERSION}-source`);
+  const home = process.env["CARGO_HOME"] ?? join(homedir(), ".cargo");
+  cargo(what, ["info", `tsoracle@${RUST_VERSION}`]); // This downloads and unpacks the crate.
+  const [crate = ""] = globSync(join(home, "registry/src/*", `tsoracle-${RUST_VERSION}`));
+  cpSync(crate, source, { recursive: true });
+  cargo("its lock file", ["update", "h2", "--manifest-path", join(source, "Cargo.toml")]);
+  cargo("its server", [
+    ...["install", "--path", source, "--locked", "--root", ROOT],
+    ...["--no-default-features", "--features", "file,metrics,openraft"],
+  ]);
 }
 
 /** If a tool is missing, prints what to install and exits with 2. */

@@ -473,9 +473,9 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
         file: "src/server/requests/timestamp-batcher.ts",
         find: `    const batch = this.#waiting;
     this.#waiting = [];
-    const leadership = await this.#confirm();
+    const leadership = await this.#confirm(batch.length);
 `,
-        replace: `    const leadership = await this.#confirm();
+        replace: `    const leadership = await this.#confirm(1);
     const batch = this.#waiting;
     this.#waiting = [];
 `,
@@ -510,8 +510,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/server/leader/gate.ts",
-        find: "return confirmed && this.#leadership === leadership ? leadership : undefined;",
-        replace: "return confirmed ? leadership : undefined;",
+        find: "isConfirmed && this.#leadership === leadership",
+        replace: "isConfirmed",
       },
     ],
     tests: ["test/unit/server/window.test.ts"],

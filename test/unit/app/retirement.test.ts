@@ -182,7 +182,7 @@ describe("a release is refused", () => {
       await cluster.node(1).machines.trial.propose(Buffer.from("x"));
     }
     await expectRefusal(cluster, cluster.deploy(1, { shop }, RETIRED), /hand-written/);
-    await (await cluster.deploy(1, { shop, trial })).read(ignore);
+    await (await cluster.deploy(1, { shop, trial: { ...trial } })).read(ignore);
   });
 });
 

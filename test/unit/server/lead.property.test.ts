@@ -139,11 +139,14 @@ property(
     await servers.start(SMALL);
     const reach = { leaseTtlCeiling: SMALL.leaseTtlCeilingMs, windowAhead: SMALL.windowAheadMs };
     let backup = servers.backUp();
-    let [limitMs, lastToken, lastTimestamp, hasBeenAhead] = [0, 0, 0n, false];
+    let limitMs = 0;
+    let lastToken = 0;
+    let lastTimestamp = 0n;
+    let hasBeenAhead = false;
     let held: { id: number; untilMs: number }[] = [];
     for (const each of steps) {
       if (each.type === "burst") {
-        const [beganAt, leadMs] = [servers.now, servers.leadMs];
+        const { now: beganAt, leadMs } = servers;
         const { answers, tookMs } = await servers.burst(each.count, each.ttlMs);
         const tokens = answers.flatMap((answer) => (answer.ok ? answer.value.lease.id : []));
         expect(new Set(tokens).size).toBe(tokens.length);
@@ -152,8 +155,9 @@ property(
         held.push(...tokens.map((id) => ({ id, untilMs: beganAt + each.ttlMs })));
         expect(tookMs, "nobody waits for the clock").toBeLessThanOrEqual(1.1 * each.count + 5);
         if (limitMs === 0) expect(answers.filter(({ ok }) => !ok)).toEqual([]);
-        else if (!hasBeenAhead)
+        if (limitMs > 0 && !hasBeenAhead) {
           expect(servers.leadMs).toBeLessThanOrEqual(Math.max(limitMs, leadMs));
+        }
         if (tookMs > 0) reached.note("a delay");
         if (tokens.length < each.count) reached.note("a refusal");
       } else if (each.type === "pass") {
@@ -170,8 +174,9 @@ property(
         await servers.start({ ...SMALL, timestampLeadLimitMs: limitMs }, each);
         hasBeenAhead ||= each.errorMs > 0;
         // After a wrong clock, a restore can allow only for the lead that its backup shows.
-        if (each.errorMs > 0 || (hasBeenAhead && each.type === "restore"))
+        if (each.errorMs > 0 || (hasBeenAhead && each.type === "restore")) {
           backup = servers.backUp();
+        }
       }
       const timestamp = firstOf(value(await servers.world.serving.getTs(1)));
       expect(timestamp).toBeGreaterThan(lastTimestamp);

@@ -65,7 +65,7 @@ async function expectOnlyClosed(cluster: Kit["cluster"]): Promise<void> {
   for (const fault of cluster.faults.splice(0)) expect(fault).toContain("TSO_CLOSED");
 }
 
-describe.each(Object.entries(KITS))("%s", (_, start) => {
+describe.each(Object.entries(KITS))("%s", (kitName, start) => {
   async function startHealthy(): Promise<Kit & { readonly leader: number }> {
     const kit = await start(() => new OrderLedger(), { snapshotEntries: 5 });
     onTestFinished(() => kit.cluster.end());
@@ -79,6 +79,11 @@ describe.each(Object.entries(KITS))("%s", (_, start) => {
     // A snapshot replaces the state of a reused instance, which is then harmless.
     const kit = await start(prepare(), { snapshotEntries: name.includes("snapshot") ? 5 : 200 });
     const failure = await orderAndRestart(kit).catch((error: Error) => error.message);
+    if (kitName === "TestCluster" && name.includes("reused")) {
+      // An application's node refuses such an instance before it can differ.
+      await expect(kit.cluster.end()).rejects.toThrow("TSO_INVALID_OPTION: machine ledger");
+      return;
+    }
     if (failure !== undefined) expect(failure).toMatch(BLAME);
     await expect(kit.cluster.end()).rejects.toThrow(BLAME);
     expect(kit.cluster.now).toBeLessThan(30_000);

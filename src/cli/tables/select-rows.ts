@@ -10,7 +10,7 @@ import { counted } from "../../lib/platform/format.ts";
 import { type MachineState, openRows } from "../../machine/state.ts";
 import { findProblem, type IndexSpec, listSpecs } from "../../machine/tables/catalog.ts";
 import { decodeRow, keyOfEntry } from "../../machine/tables/indexes.ts";
-import type { Position } from "../../machine/tables/keys.ts";
+import { compareKeys, type Position } from "../../machine/tables/keys.ts";
 import type { Reporter } from "../../recovery/reporter.ts";
 import type { Selection } from "./formats.ts";
 
@@ -19,15 +19,20 @@ export interface IndexQuery {
   readonly index: string;
   /** The values of the index's first fields. */
   readonly prefix: readonly string[];
+  /** The bounds of the next field. */
+  readonly from?: string | undefined;
+  readonly before?: string | undefined;
 }
 
 /** @throws ExitError if the index is unusable, or no row is selected. */
 export function selectRows(state: MachineState, query: IndexQuery, reporter: Reporter): Selection {
-  const { table, prefix } = query;
+  const { table, prefix, from, before } = query;
   const { id, name, fields } = findIndex(state, query);
-  if (prefix.length > fields.length) {
+  const range = `${from === undefined ? "" : ` --from ${quoteForShell(from)}`}${before === undefined ? "" : ` --before ${quoteForShell(before)}`}`;
+  const width = prefix.length + (range === "" ? 0 : 1);
+  if (width > fields.length) {
     throw usageError(
-      `--prefix has ${prefix.length} values, but index ${name} has only the fields ${fields.join(", ")}`,
+      `--prefix has ${prefix.length} values${range && ", and the range needs another field"}, but index ${name} has only the fields ${fields.join(", ")}`,
     );
   }
   const rows = openRows(state, table);
@@ -40,7 +45,7 @@ export function selectRows(state: MachineState, query: IndexQuery, reporter: Rep
   // An entry has dates and booleans as numbers, so only the row shows the type of a value.
   const readValues = (key: Position): unknown[] => {
     const row = Object(decodeRow(readRow(key)));
-    return fields.slice(0, prefix.length).map((field) => row[field]);
+    return fields.slice(0, width).map((field) => row[field]);
   };
   const unindexed = `${rows.size - entries.size} of the ${counted(rows.size, "row")} of ${table} are not in index ${name}, because ${fields.join(" or ")} is null or missing`;
   const [first] = entries.entries();
@@ -49,12 +54,14 @@ export function selectRows(state: MachineState, query: IndexQuery, reporter: Rep
   for (const [entry] of entries.entries()) {
     const key = keyOfEntry(entry);
     const values = readValues(key);
-    if (prefix.every((word, at) => isValueOf(word, values[at]))) keys.push(key);
+    if (!prefix.every((word, at) => isValueOf(word, values[at]))) continue;
+    if (from !== undefined && isBelow(values.at(-1), "--from", from)) continue;
+    if (before === undefined || isBelow(values.at(-1), "--before", before)) keys.push(key);
   }
   if (keys.length === 0) {
     throw new ExitError(
       EXIT.failed,
-      `no row matches ${formatPrefix(prefix)} in index ${name} (${fields.join(", ")}). Its first row has ${formatPrefix(readValues(keyOfEntry(first[0])))}`,
+      `no row matches ${(formatPrefix(prefix) + range).trim()} in index ${name} (${fields.join(", ")}). Its first row has ${formatPrefix(readValues(keyOfEntry(first[0])))}`,
     );
   }
   if (entries.size < rows.size) reporter.note(`warning: ${unindexed}. They are not exported`);
@@ -99,6 +106,23 @@ function isValueOf(word: string, value: unknown): boolean {
   const digits = /^(-?\d+)(\.0+)?$/.exec(word)?.[1];
   if (digits === undefined) return word.trim() !== "" && Number(word) === value;
   return Number.isInteger(Number(value)) && BigInt(digits) === BigInt(value);
+}
+
+/** @throws ExitError with `EXIT.usage` if `word` is not of the type of `value` */
+function isBelow(value: unknown, flag: string, word: string): boolean {
+  const problem = (what: string) => usageError(`${flag} is ${JSON.stringify(word)}, but ${what}`);
+  if (types.isDate(value)) {
+    const time = parseTime(word);
+    if (time.status === "instant") return value.getTime() < time.ms + (time.isExact ? 0 : 1);
+    throw problem(
+      "the field is a Date, so it needs a time and a zone, as in 2027-01-01T00:00+01:00",
+    );
+  }
+  if (typeof value !== "number" && typeof value !== "bigint") {
+    return compareKeys(String(value), word) < 0;
+  }
+  if (word.trim() === "" || Number.isNaN(Number(word))) throw problem("the field is a number");
+  return value < (/^-?\d+$/.test(word) ? BigInt(word) : Number(word));
 }
 
 function formatPrefix(values: readonly unknown[]): string {

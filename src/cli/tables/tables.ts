@@ -45,7 +45,8 @@ const EXPORT_HELP = `
 Examples:
   tsoracle tables export ledger invoices invoices.csv
   tsoracle tables export ledger invoices --format plain-csv --columns key,net,tax
-  tsoracle tables export ledger invoices --index byShop --prefix acme --prefix 2027`;
+  tsoracle tables export ledger invoices --index byShop --prefix acme --prefix 2027
+  tsoracle tables export ledger invoices --index byDay --from 2027-01 --before 2027-02`;
 
 const FORMATS = ["jsonl", "csv", "plain-csv"] as const;
 type Format = (typeof FORMATS)[number];
@@ -58,6 +59,8 @@ interface ExportFlags extends SourceFlags {
   readonly columns?: readonly string[];
   readonly index?: string;
   readonly prefix?: readonly string[];
+  readonly from?: string;
+  readonly before?: string;
 }
 
 export function addTables(program: Command): void {
@@ -92,6 +95,8 @@ export function addTables(program: Command): void {
       "only rows with this value in the index's first field; repeat it for the next fields",
       collect,
     )
+    .option("--from <value>", "only rows with at least this value in the field after the prefix")
+    .option("--before <value>", "only rows with a lower value in that field")
     .addHelpText("after", EXPORT_HELP)
     .action(exportTable);
   addRevert(tables);
@@ -189,17 +194,19 @@ async function exportTable(
     throw usageError(`${file} already exists and will not be overwritten`);
   }
   const format = chooseFormat(file, flags);
-  const { columns, index, prefix = [] } = flags;
+  const { columns, index, prefix = [], from, before } = flags;
   if (columns !== undefined && format === "jsonl") {
     throw usageError("--columns requires --format csv or --format plain-csv");
   }
-  if (prefix.length > 0 && index === undefined) throw usageError("--prefix requires --index NAME");
+  if ((prefix[0] ?? from ?? before) !== undefined && index === undefined) {
+    throw usageError("--prefix, --from and --before require --index NAME");
+  }
   const { readTable } = await import("./source.ts");
   const { formatCsv, formatJsonLines } = await import("./formats.ts");
   const { selectRows } = await import("./select-rows.ts");
   const { entry, state, rows: all } = await readTable(flags, machine, table);
-  const rows =
-    index === undefined ? all : selectRows(state, { table, index, prefix }, stderrReporter);
+  const query = index === undefined ? undefined : { table, index, prefix, from, before };
+  const rows = query === undefined ? all : selectRows(state, query, stderrReporter);
   // Progress would overwrite rows on the same terminal.
   const { progress } = file === "-" && process.stdout.isTTY ? silentReporter : stderrReporter;
   const reporter = { ...stderrReporter, progress };

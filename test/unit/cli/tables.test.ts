@@ -139,13 +139,13 @@ test("listed columns keep their order and number, whatever the rows are", () => 
 
 const INDEX = toIndexSpec("t", "by", ["value"]);
 
-function select(values: unknown[], prefix: string[], indexes: StoredIndex[] = [INDEX]) {
+function select(values: unknown[], prefix: string[], indexes: StoredIndex[] = [INDEX], range = {}) {
   const state = { ...createState(), catalog: { indexes } };
   for (const [key, value] of values.entries()) {
     const row = toStoredRow(encodeValue("a row", { value }));
     writeIndexed((name) => openRows(state, name), indexes, { table: "t", key, row });
   }
-  const rows = selectRows(state, { table: "t", index: "by", prefix }, silentReporter);
+  const rows = selectRows(state, { table: "t", index: "by", prefix, ...range }, silentReporter);
   return [...rows.entries()].map(([key]) => values[Number(key)]);
 }
 
@@ -166,6 +166,26 @@ test("a prefix is read as the type of the indexed value, and must select a row",
     expect(() => select(values, [word])).toThrow("no row matches");
   }
   expect(() => select([null], [])).toThrow("null or missing");
+});
+
+test("a range includes its start, excludes its end, and is read as the field's type", () => {
+  const between = (values: unknown[], from?: string, before?: string) =>
+    select(values, [], [INDEX], { from, before });
+  const days = ["2026-12-31", "2027-01-01", "2027-01-31", "2027-02-01"];
+  expect(between(days, "2027-01", "2027-02")).toEqual(["2027-01-01", "2027-01-31"]);
+  expect(between([2, 9, 10, 100], "9", "100")).toEqual([9, 10]);
+  expect(between([-1.5, 0, 2], undefined, "0")).toEqual([-1.5]);
+  expect(between([2n ** 53n, 2n ** 53n + 1n], "9007199254740993")).toEqual([2n ** 53n + 1n]);
+  const times = [-1, 0, 999, 1_000].map((ms) => new Date(ms));
+  expect(between(times, "1970-01-01T01:00+01:00", "1970-01-01T00:00:01Z")).toEqual(
+    times.slice(1, 3),
+  );
+  const misused = expect.objectContaining({ exitCode: 2 });
+  expect(() => between(times, "1970-01-01")).toThrow(misused);
+  expect(() => between([1], "January")).toThrow(misused);
+  expect(() => between([1], "")).toThrow(misused);
+  expect(() => select([1], ["1"], [INDEX], { from: "1" })).toThrow(misused);
+  expect(() => between(days, "2027-03")).toThrow(expect.objectContaining({ exitCode: 1 }));
 });
 
 test("an index that may lack rows is refused", () => {

@@ -93,6 +93,24 @@ test("the seed and runs of configureGlobal apply, and determine the calls", asyn
   expect(await checkFailovers(bank, options)).toEqual(expected);
 });
 
+test("with startDate, the calls cross the turn of a year", async () => {
+  const calendar = defineMachine({
+    state: { years: table<number, true>() },
+    commands: { note: ({ years }, _: null, tx) => years.set(tx.now.getUTCFullYear(), true) },
+  });
+  const seen = new Set<number>();
+  await checkFailovers(calendar, {
+    commands: { note: fc.constant(null) },
+    invariant: ({ years }) => {
+      for (const year of years.keys()) seen.add(year);
+    },
+    startDate: new Date("2030-12-31T23:59:57Z"),
+    seed: 1,
+    runs: 2,
+  });
+  expect(seen).toEqual(new Set([2030, 2031]));
+});
+
 describe("a command", () => {
   const moody = defineMachine({
     state: {},

@@ -17,6 +17,7 @@ export interface Subject {
   readonly inputs: Inputs;
   readonly invariant: Options["invariant"];
   readonly isStrict: boolean;
+  readonly startDate: Date | undefined;
 }
 
 const NODES = 3;
@@ -53,6 +54,7 @@ export class Case {
     const cluster = await TestCluster.start({
       seed,
       nodes: NODES,
+      startDate: subject.startDate,
       machines: () => ({ machine: subject.supply.take() }),
       core: { snapshotEntries: 10 },
     });

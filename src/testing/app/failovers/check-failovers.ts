@@ -91,7 +91,7 @@ export async function checkFailovers(machine: unknown, options: Options): Promis
   const supply = await MachineSupply.open(machine, options.exportName);
   checkCommands(options, supply.commands);
   const inputs = new Inputs(fc, options, supply.commands);
-  const subject = { supply, inputs, invariant, isStrict: strict };
+  const subject = { supply, inputs, invariant, isStrict: strict, startDate: options.startDate };
   return replayed === undefined ? search(subject, seed, runs) : replay(subject, seed, replayed);
 }
 

@@ -61,6 +61,11 @@ export interface CheckFailoversOptions<M extends Machine> {
    * @defaultValue true
    */
   readonly strict?: boolean | undefined;
+  /**
+   * The date at which each case begins. Its calls follow in rounds of some seconds, so begin 3
+   * seconds before midnight to test the turn of a year. @defaultValue 2027-01-15T08:00Z
+   */
+  readonly startDate?: Date | undefined;
   /** The name under which a module exports the machine. @defaultValue its only definition */
   readonly exportName?: string | undefined;
   /**
@@ -90,6 +95,7 @@ const OPTION_NAMES: OptionNames<Options> = {
   claims: true,
   user: true,
   strict: true,
+  startDate: true,
   exportName: true,
   runs: true,
   seed: true,

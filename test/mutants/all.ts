@@ -15,6 +15,7 @@ import { HANDOVER_MUTANTS } from "./handover.ts";
 import { HOST_LOG_MUTANTS } from "./host-log.ts";
 import { IMPORT_MUTANTS } from "./imports.ts";
 import { KAFKA_MUTANTS } from "./kafka.ts";
+import { LANE_MUTANTS } from "./lanes.ts";
 import { LEAD_MUTANTS } from "./leads.ts";
 import { LEASE_MUTANTS } from "./leases.ts";
 import { LIST_MUTANTS } from "./lists.ts";
@@ -80,6 +81,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   logs: LOG_MUTANTS,
   clients: CLIENT_MUTANTS,
   "new-keys": NEW_KEY_MUTANTS,
+  lanes: LANE_MUTANTS,
   leads: LEAD_MUTANTS,
   slips: SLIP_MUTANTS,
   options: OPTION_MUTANTS,

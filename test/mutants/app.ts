@@ -777,8 +777,8 @@ export const APP_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/app/consumers/delivery.ts",
-        find: "await this.#invoke(() => handler(",
-        replace: "this.#advance(formatCursor(item.cursor)); await this.#invoke(() => handler(",
+        find: "await lanes.add(",
+        replace: "this.#advance(formatCursor(item.cursor)); await lanes.add(",
       },
     ],
     tests: CONSUMING,

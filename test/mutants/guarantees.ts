@@ -28,6 +28,7 @@ export const GUARANTEES = {
   membership: "Membership changes lose no data",
   backup: "A backup is consistent",
   archive: "An archive restores every point in its range",
+  archived: "A restore keeps what has waited for the archive",
   outdated: "Outdated data issues nothing",
   revert: "A revert never overwrites a later write",
   erasure: "An overwritten value is erased in time",

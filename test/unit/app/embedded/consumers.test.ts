@@ -91,3 +91,37 @@ test("a consumer that begins beyond the retention stops, and is advised only wha
   expect(keys).toEqual(countTo(100));
   expect(listProblems()).toEqual([]);
 });
+
+test("a concurrent consumer stops every handler when the leadership moves", async () => {
+  using pods = new Pods();
+  const nodes = [await pods.start({ ledger }), await pods.start({ ledger })];
+  const events: string[] = [];
+  for (const [index, { consume }] of nodes.entries()) {
+    consume(
+      "ledger",
+      "out",
+      async ({ writes }, { signal }) => {
+        events.push(`${writes[0]?.key} on ${index}`);
+        while (index === 0 && !signal.aborted) await pods.pass(50);
+        signal.throwIfAborted();
+      },
+      { from: "start", concurrency: 4, orderBy: ({ writes }) => Number(writes[0]?.key) % 2 },
+    );
+  }
+  await nodes[0]?.log.lead();
+  await pods.pass(1_000);
+  for (const customer of "abc") await nodes[0]?.machines.ledger.issue(customer);
+  await pods.pass(1_000);
+  await nodes[1]?.log.lead();
+  await pods.pass(2_000);
+  expect(events).toEqual(["1 on 0", "2 on 0", "1 on 1", "2 on 1", "3 on 1"]);
+});
+
+test("waitForArchive is refused, because a host's log has no archive", async () => {
+  using pods = new Pods();
+  const { consume } = await pods.start({ ledger });
+  const options = { ...FROM_START, waitForArchive: true };
+  expect(() => consume("ledger", "out", () => undefined, options)).toThrow(
+    expect.objectContaining({ code: "TSO_INVALID_ARGUMENT" }),
+  );
+});

@@ -4,7 +4,7 @@
  * - Every change is handled, and the stored cursor never passes one that is unfinished.
  * - A change begins only after the earlier ones with its key have finished, and overlaps none.
  * - No more than `concurrency` changes run on a node.
- * - A stuck key delays no other one, and a copy is rebuilt only when no handler runs.
+ * - A stuck key delays no other one, and a rebuild follows all changes before its migration.
  */
 import { expect } from "vitest";
 import {
@@ -77,6 +77,7 @@ export class KeyedConsumer {
   readonly #begun: { order: number; unfinished: number[] }[] = [];
   #stuck: "fails" | "is slow" | undefined;
   #claims = 0;
+  #rebuilds = 0;
 
   constructor(cluster: TestCluster<Shop>, draw: Draw, prng: Prng, reached: Reached) {
     this.#cluster = cluster;
@@ -266,6 +267,10 @@ export class KeyedConsumer {
   async #rebuild(orders: AsyncIterable<readonly [number, number]>, signal: AbortSignal) {
     if ([...this.#running].some((attempt) => attempt.signal === signal)) {
       this.#violations.push("a rebuild overlaps a handler");
+    }
+    const pending = [...this.#orders.keys()].filter((order) => !this.#finished.has(order));
+    if (this.#rebuilds++ === 0 && pending.length > 0) {
+      this.#violations.push(`a rebuild overtakes the orders ${pending}`);
     }
     this.#reached.note("a rebuild after a migration");
     for await (const [order] of orders) this.#finished.add(order);

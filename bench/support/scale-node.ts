@@ -6,22 +6,24 @@
  *
  * TASK is a `ScaleTask` as JSON.
  */
-import { defineMachine, restoreBackup, startNode, table } from "tsoracle/app";
+import { setTimeout as delay } from "node:timers/promises";
+import { type Change, defineMachine, restoreBackup, startNode, table } from "tsoracle/app";
 
 export type ScaleTask = { readonly directory: string; readonly commands: number } & (
-  | { readonly type: "catch-up"; readonly rounds: number }
+  | { readonly type: "catch-up" | "concurrent"; readonly rounds: number }
   /** `archive` writes the archive that `restore` reads. */
   | { readonly type: "archive" | "restore"; readonly archive: string }
 );
 
 const ROW = "v".repeat(100);
 const CALLERS = 256;
+const CONCURRENT = { concurrency: 64, keys: 1_000, handlerMs: 200 };
 
 const task: ScaleTask = JSON.parse(process.argv[2] ?? "");
 const { directory, commands } = task;
 const store = defineMachine({
   state: { rows: table<number, string>() },
-  feed: task.type === "catch-up" ? {} : undefined,
+  feed: "rounds" in task ? {} : undefined,
   commands: {
     append({ rows }, row: string, tx) {
       rows.set(Number(tx.nextNumber("rows", { first: 0n })), row);
@@ -30,7 +32,7 @@ const store = defineMachine({
 });
 
 process.on("disconnect", () => process.exit());
-if (task.type === "catch-up") process.send?.(await timeConsumers(task.rounds));
+if ("rounds" in task) process.send?.(await timeConsumers(task.rounds));
 else if (task.type === "archive") process.send?.(await writeArchive(task.archive));
 else process.send?.(await timeRestore(task.archive));
 
@@ -38,7 +40,11 @@ else process.send?.(await timeRestore(task.archive));
 async function timeConsumers(rounds: number): Promise<readonly number[]> {
   const node = await start({ init: true });
   const names = Array.from({ length: rounds }, (_, round) => `round-${round}`);
+  const isConcurrent = task.type === "concurrent";
+  const keys = isConcurrent ? CONCURRENT.keys : 1;
+  const orderBy = ({ writes }: Pick<Change, "writes">) => Number(writes[0]?.key) % keys;
   const options = (name: string) => ({
+    ...(isConcurrent && { concurrency: CONCURRENT.concurrency, orderBy }),
     from: "start",
     alongside: names.filter((other) => other !== name),
   });
@@ -58,20 +64,25 @@ async function timeConsumers(rounds: number): Promise<readonly number[]> {
   const timesMs = [];
   for (const name of names) {
     const done = Promise.withResolvers<void>();
-    let next = 0;
+    const nextOf = Array.from({ length: keys }, (_, key) => key);
+    let handled = 0;
     const began = performance.now();
+    const check = ({ writes }: Pick<Change, "writes">): void => {
+      const [write] = writes;
+      const key = orderBy({ writes });
+      const next = nextOf[key] ?? 0;
+      if (write?.type !== "set" || write.key !== next || write.row !== ROW) {
+        done.reject(
+          new Error(`the consumer expected row ${next}, but got ${JSON.stringify(writes)}`),
+        );
+      }
+      nextOf[key] = next + keys;
+      if (++handled === commands) done.resolve();
+    };
     const consumer = node.consume(
       "store",
       name,
-      ({ writes }) => {
-        const [write] = writes;
-        if (write?.type !== "set" || write.key !== next || write.row !== ROW) {
-          done.reject(
-            new Error(`the consumer expected row ${next}, but got ${JSON.stringify(writes)}`),
-          );
-        }
-        if (++next === commands) done.resolve();
-      },
+      isConcurrent ? (change) => delay(CONCURRENT.handlerMs).then(() => check(change)) : check,
       options(name),
     );
     await done.promise;

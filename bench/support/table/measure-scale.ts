@@ -27,7 +27,7 @@ export async function measureScale(
     }
   };
   mkdirSync(root);
-  if (work === "catch-up") {
+  if (work !== "restore") {
     await run({ type: work, directory, commands, rounds });
   } else {
     await run({ type: "archive", directory, commands, archive });

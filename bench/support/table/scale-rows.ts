@@ -1,17 +1,20 @@
 /** The rows that time work whose duration grows with the number of commands, and their table. */
 import { formatNumber, formatRows, type Line, NOT_MEASURED } from "./results.ts";
 
-const LABELS = { "catch-up": "Catch-up", restore: "Restore" };
+const LABELS = { "catch-up": "Catch-up", restore: "Restore", concurrent: "Concurrent catch-up" };
 /** The number of commands for each second of `--seconds`. */
 const SIZES = { small: 25_000, large: 250_000 };
 
-export const SCALE_ROWS = (["catch-up", "restore"] as const).flatMap((work) =>
-  (["small", "large"] as const).map((size) => ({
-    name: `scale-${work}-${size}`,
-    work,
-    commandsPerSecond: SIZES[size],
-  })),
-);
+export const SCALE_ROWS = [
+  ...(["catch-up", "restore"] as const).flatMap((work) =>
+    (["small", "large"] as const).map((size) => ({
+      name: `scale-${work}-${size}`,
+      work,
+      commandsPerSecond: SIZES[size],
+    })),
+  ),
+  { name: "scale-concurrent", work: "concurrent" as const, commandsPerSecond: 1_500 },
+];
 
 export type ScaleRow = (typeof SCALE_ROWS)[number];
 

@@ -80,5 +80,8 @@ export const LANE_MUTANTS: readonly Mutant[] = [
     "this.#archivedThrough = position;",
     "this.#archivedThrough = Infinity;",
   ),
-  waits("a rebuild does not wait", DELIVERY, "await this.#waitForArchive(this.#limits);", ""),
+  {
+    ...waits("a rebuild does not wait", DELIVERY, "await this.#waitForArchive(this.#limits);", ""),
+    tests: ["test/unit/app/archive/waits.test.ts"],
+  },
 ];

@@ -110,3 +110,19 @@ test("a waiting consumer leaves a node whose archive hangs", async () => {
   resume();
   expect(runners).toEqual([1, 2]);
 });
+
+test("a rebuild receives no scan with rows that the archive lacks", async () => {
+  await using run = await start();
+  const node = run.cluster.node(1);
+  await run.put("a", 1);
+  let attempts = 0;
+  const rebuild = () => expect(++attempts, "the first attempt fails").toBeGreaterThan(1);
+  node.consume("a", "copy", () => undefined, { waitForArchive: true, rebuild });
+  await run.cluster.until("the first attempt", () => attempts === 1);
+  const resume = stall(run.disk);
+  await node.machines.a.put([2]);
+  await run.cluster.pass(3_000);
+  expect(attempts).toBe(1);
+  resume();
+  await run.cluster.until("the second attempt", () => attempts === 2);
+});

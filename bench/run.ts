@@ -8,6 +8,7 @@ import { spawnSync } from "node:child_process";
 const SUITES = new Map([
   ["table", "the published comparison with Rust tsoracle, etcd and PostgreSQL"],
   ["checkout", "getTs and getSeq, compared with another built checkout"],
+  ["growth", "whether a call costs more as the rest of the state fills"],
   ["host-log", "the rate of invoices on JetStream, or their waits on PostgreSQL"],
   ["tenants", "latency while an application on the same log misbehaves"],
   ["soak", "whether memory, descriptors or disk use grow while clients come and go"],

@@ -14,6 +14,8 @@ export interface Measurement {
   readonly serverCpuUs?: number;
   /** The resident memory of the largest node afterwards, if the callers are in a node. */
   readonly serverRssMib?: number;
+  /** For each call, if the side counts them. */
+  readonly bytesWritten?: number;
   readonly flushesPerRequest: number;
   /** Cores used by other processes during the measurement. */
   readonly otherCores: number;
@@ -52,6 +54,7 @@ export function medians(list: readonly Measurement[]): Measurement {
     clientCpuUs: of("clientCpuUs"),
     serverCpuUs: of("serverCpuUs"),
     serverRssMib: of("serverRssMib"),
+    bytesWritten: of("bytesWritten"),
     flushesPerRequest: of("flushesPerRequest"),
     otherCores: of("otherCores"),
   };

@@ -232,6 +232,7 @@ function conclude<SideName extends string>(
     serverRss: ratio("serverRssMib"),
     clientCpu: ratio("clientCpuUs"),
     serverCpu: ratio("serverCpuUs"),
+    bytesWritten: ratio("bytesWritten"),
   });
 }
 
@@ -252,6 +253,7 @@ function shown({ unit }: Side, figures: Measurement | undefined): object {
     clientCpuUs: round3(clientCpuUs),
     serverCpuUs: round3(serverCpuUs),
     serverRssMib: round3(figures.serverRssMib),
+    bytesWritten: round3(figures.bytesWritten),
     flushesPerRequest: round3(flushesPerRequest),
     otherCores: round3(otherCores),
   };

@@ -86,5 +86,15 @@ function tagOf(value: unknown): string {
 }
 
 export function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
-  return a.length === b.length && a.every((byte, index) => byte === b[index]);
+  let at = 0;
+  while (at < a.length && a[at] === b[at]) at += 1;
+  return at === a.length && at === b.length;
+}
+
+/** Returns one character for each byte. `TextDecoder` would use windows-1252. */
+export function decodeLatin1(bytes: Uint8Array): string {
+  if (bytes.length <= 4096) return Reflect.apply(String.fromCharCode, undefined, bytes);
+  // Arguments take room on the stack.
+  const half = bytes.length >> 1;
+  return decodeLatin1(bytes.subarray(0, half)) + decodeLatin1(bytes.subarray(half));
 }

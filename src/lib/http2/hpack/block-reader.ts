@@ -1,6 +1,6 @@
+import { decodeLatin1 } from "../../base/encoding/bytes.ts";
 import { HpackError } from "./hpack-error.ts";
 import { decodeHuffman } from "./huffman.ts";
-import { latin1 } from "./latin1.ts";
 import type { OctetCache } from "./octet-cache.ts";
 
 /**
@@ -68,7 +68,9 @@ export class BlockReader {
     const cached = known?.find(this.#bytes, start, to);
     if (cached !== undefined) return cached.value;
     const text =
-      first < 0x80 ? latin1(this.#bytes, from, to) : decodeHuffman(this.#bytes, from, to);
+      first < 0x80
+        ? decodeLatin1(this.#bytes.subarray(from, to))
+        : decodeHuffman(this.#bytes, from, to);
     known?.add(this.#bytes, start, to, text);
     return text;
   }

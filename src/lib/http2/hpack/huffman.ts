@@ -1,5 +1,5 @@
+import { decodeLatin1 } from "../../base/encoding/bytes.ts";
 import { HpackError } from "./hpack-error.ts";
-import { latin1 } from "./latin1.ts";
 
 /**
  * The length in bits of each code in RFC 7541, appendix B, for the octets 0 to 255 and the end of
@@ -54,14 +54,14 @@ export function decodeHuffman(bytes: Uint8Array, from: number, to: number): stri
     }
     state = second & 0xff;
     if (length > text.length - 2) {
-      decoded += latin1(text, 0, length);
+      decoded += decodeLatin1(text.subarray(0, length));
       length = 0;
     }
   }
   if (state >= PADDING_STATES) {
     throw new HpackError("a Huffman-coded string has padding other than up to 7 bits of 1");
   }
-  return decoded + latin1(text, 0, length);
+  return decoded + decodeLatin1(text.subarray(0, length));
 }
 
 /** Two elements per inner node, for the bits 0 and 1: the next inner node, or `~symbol`. */

@@ -76,10 +76,38 @@ export const LEASE_MUTANTS: readonly Mutant[] = [
     tests: NESTING,
   },
   {
+    name: "exclusive lease: a repeated grant counts as new",
+    breaks: ["exclusive-leases"],
+    edits: [{ file: SERVER, find: "created: !isRepeated", replace: "created: true" }],
+    tests: ["test/unit/server/lease-work.test.ts"],
+  },
+  {
+    name: "exclusive lease: callers share a spare epoch",
+    breaks: ["exclusive-leases"],
+    edits: [{ file: "src/client/exclusive-lease.ts", find: "spare.next++", replace: "spare.next" }],
+    tests: COMPETITION,
+  },
+  {
+    name: "exclusive lease: spare epochs were never issued",
+    breaks: ["exclusive-leases"],
+    edits: [
+      {
+        file: "src/client/exclusive-lease.ts",
+        find: "return spare.next++",
+        replace: "return 2n ** 40n + spare.next++",
+      },
+    ],
+    tests: COMPETITION,
+  },
+  {
     name: "exclusive lease: superseded leases are ignored",
     breaks: ["exclusive-leases"],
     edits: [
-      { file: SERVER, find: " ?? findLive(view.leases(), request.holder, clock);", replace: ";" },
+      {
+        file: SERVER,
+        find: " ?? superseded.find((lease) => !isExpired({ clock }, lease));",
+        replace: ";",
+      },
     ],
     tests: COMPETITION,
   },

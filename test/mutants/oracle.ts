@@ -297,10 +297,9 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     breaks: ["safe-frontier"],
     edits: [
       {
-        file: `${RULES}state.ts`,
-        find: "for (const lease of state.leases()) frontier = Math.min(frontier, lease.bound);",
-        replace:
-          "for (const lease of state.leases()) if (lease.supersededBy === undefined) frontier = Math.min(frontier, lease.bound);",
+        file: `${RULES}lease-index.ts`,
+        find: "this.#byBound.set(lease, true);",
+        replace: "if (lease.supersededBy === undefined) this.#byBound.set(lease, true);",
       },
     ],
     tests: ["test/unit/oracle/lease.test.ts"],

@@ -88,7 +88,7 @@ export function releaseLease(draft: OracleDraft, id: number): OracleOutcome {
 
 /** Drops the leases that have expired according to the stored clock. */
 export function expireLeases(draft: OracleDraft): OracleOutcome {
-  const expired = [...draft.leases()].filter((lease) => isExpired(draft, lease));
+  const expired = [...draft.listExpired(draft.clock)];
   for (const { id } of expired) draft.change({ type: "lease-dropped", id });
   return { type: "expired", count: expired.length };
 }

@@ -20,7 +20,7 @@ import { strictly } from "./request.ts";
 import { unary } from "./unary.ts";
 
 const SERVICE = "/tsoracle.node.v1.NodeService";
-/** The queue is short because each page scans every lease. */
+/** The queue is short because a page can pass over the leases of all other users. */
 const PAGES_WAITING_MAX = 16;
 
 /** The decoder for the requests of each method. */
@@ -40,8 +40,13 @@ export function leaseMethods(serving: Serving): readonly RuledUnaryMethod[] {
       answer: async (request) => {
         const answer = await serving.acquireExclusiveLease(request);
         if (!answer.ok) return answer;
-        const { granted, epoch } = answer.value;
-        return ok({ lease: leaseMessage(answer.value), granted, epoch: epochParts(epoch) });
+        const { granted, created = false, epoch } = answer.value;
+        return ok({
+          lease: leaseMessage(answer.value),
+          granted,
+          created,
+          epoch: epochParts(epoch),
+        });
       },
     }),
     unary(serving, {
@@ -69,12 +74,13 @@ async function readPage(
   if (!/^\d{0,16}$/.test(pageToken)) {
     return failed(Status.INVALID_ARGUMENT, "page_token is not from a page of leases");
   }
-  const answer = await serving.listLeases();
+  const answer = await serving.listLeases({
+    after: Number(pageToken),
+    count: size.value + 1,
+    accepts: (holder) => user.rights.admin || user.mayHold(holder),
+  });
   if (!answer.ok) return answer;
-  const found = answer.value.leases
-    .filter(({ lease }) => lease.id > Number(pageToken))
-    .filter(({ lease }) => user.rights.admin || user.mayHold(lease.holder))
-    .sort((a, b) => a.lease.id - b.lease.id);
+  const found = answer.value.leases;
   const leases = found.slice(0, size.value).map(leaseMessage);
   const nextPageToken = found.length > leases.length ? `${leases.at(-1)?.id}` : "";
   return ok({ leases, nextPageToken, epoch: epochParts(answer.value.epoch) });

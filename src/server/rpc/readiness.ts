@@ -7,14 +7,15 @@ export function nodeHealth(serving: Serving): NodeHealth {
   const { state } = serving;
   const isServing = state.type === "serving";
   try {
+    const { log } = serving;
     const { isReady } = readinessOf({
       serving: isServing,
       role: isServing ? "leader" : state.role,
       epoch: isServing ? state.epoch : state.hint.epoch,
       leaderEndpoint: isServing ? undefined : state.hint.endpoint,
       oldestCommitMs: serving.oldestCommitMs,
-      disk: serving.disk,
-      log: serving.log,
+      disk: serving.readDisk(log),
+      log,
       storeError: serving.storeError,
     });
     return { isReady, isServing };

@@ -175,7 +175,7 @@ export function readingsOf({
     extensionsIgnored: measures.extensionsIgnored,
     batchKeys: measures.batchKeys,
     oldestCommitMs: serving.oldestCommitMs,
-    disk: serving.disk,
+    disk: serving.readDisk(log),
     log,
     store: serving.store,
     storeError: serving.storeError,

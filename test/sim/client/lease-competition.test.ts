@@ -1,12 +1,12 @@
 import * as fc from "fast-check";
-import { expect, test } from "vitest";
+import { expect } from "vitest";
 import {
   type LeaseReport,
   simulateLeases,
   simulateTurns,
 } from "../../support/client/lease-simulation.ts";
 import { property } from "../../support/property.ts";
-import { isNightly, seedsUpTo } from "../../support/seeds.ts";
+import { isNightly } from "../../support/seeds.ts";
 
 /**
  * A long TTL exceeds a waiter's 30-second call. Outages are both shorter and longer than a call.
@@ -20,7 +20,7 @@ const SETUPS = [
 for (const { keeps, length, ttls, faults, quickRuns, runs } of SETUPS) {
   const reports: LeaseReport[] = [];
   property(
-    `with a ${keeps} and ${length} leases, exclusive holders never overlap, and tokens rise`,
+    `with a ${keeps} and ${length} leases, exclusive holders never overlap, tokens rise, and take-overs succeed`,
     fc.property(
       fc.noShrink(fc.noBias(fc.nat())),
       fc.constantFrom<number[]>(...ttls),
@@ -33,18 +33,24 @@ for (const { keeps, length, ttls, faults, quickRuns, runs } of SETUPS) {
     {
       runs: isNightly ? 3 * runs : runs,
       quickRuns,
-      afterRuns: () => expectCoverage(reports, faults),
+      afterRuns: () => expectCoverage(reports, faults, keeps),
     },
   );
 }
 
-function expectCoverage(reports: readonly LeaseReport[], faultsPerCase: number): void {
+function expectCoverage(
+  reports: readonly LeaseReport[],
+  faultsPerCase: number,
+  keeps: string,
+): void {
   const outcomes = reports.flatMap((report) => report.outcomes);
   if (reports.length >= 2) expect(outcomes).toContain("returned");
   const diskFaults = reports.reduce((sum, report) => sum + report.diskFaults, 0);
   if (reports.length * faultsPerCase >= 45) expect(diskFaults, "disk faults").toBeGreaterThan(0);
   // Every setup has at least nine cases in `nightly`.
   if (reports.length < 9) return;
+  if (keeps === "file") expect(reports.map(({ restores }) => restores)).toContain(1);
+  if (faultsPerCase > 10) expect(reports.some(({ spareEpochs }) => spareEpochs > 0)).toBe(true);
   for (const each of ["aborted", "TSO_LEASE_LOST", "TSO_LEASE_HELD"]) {
     expect(outcomes).toContain(each);
   }
@@ -55,12 +61,14 @@ function expectCoverage(reports: readonly LeaseReport[], faultsPerCase: number):
 }
 
 for (const keeps of ["log", "file"] as const) {
-  test.for(seedsUpTo(5))(
-    `with a ${keeps}, no worker has two turns while another waits: seed %i`,
-    async (seed) => {
+  let allStalls = 0;
+  property(
+    `with a ${keeps}, no worker has two turns while another waits`,
+    fc.property(fc.noShrink(fc.noBias(fc.nat())), async (seed) => {
       const { most, stalls } = await simulateTurns(seed, keeps);
       expect(most).toBe(1);
-      if (keeps === "file") expect(stalls).toBeGreaterThan(0);
-    },
+      allStalls += stalls;
+    }),
+    { runs: 5, afterRuns: () => expect(allStalls > 0, "a stall").toBe(keeps === "file") },
   );
 }

@@ -29,6 +29,8 @@ export class LeaseEvidence {
   readonly #grants = new Map<bigint, Grant>();
   /** By holder epoch. */
   readonly #firstAskedAt = new Map<bigint, number>();
+  /** By holder epoch: the name that it was used for, and when it was first granted. */
+  readonly #callers = new Map<bigint, { readonly name: string; grantedAt: number }>();
 
   constructor(clock: { readonly now: number }, report: (problem: string) => void) {
     this.#clock = clock;
@@ -40,6 +42,18 @@ export class LeaseEvidence {
     const grant = this.#grants.get(id);
     if (grant === undefined) return Number.NEGATIVE_INFINITY;
     return Math.max(grant.askedAt, grant.renewedAt) + grant.ttlMs - this.#clock.now;
+  }
+
+  /** Whether a request's holder epoch is new, and follows one that another call has used. */
+  isSpare({ holderEpoch }: { readonly holderEpoch: bigint }): boolean {
+    return !this.#callers.has(holderEpoch) && this.#callers.has(holderEpoch - 1n);
+  }
+
+  /** Whether a caller with a higher epoch was still waiting for its grant at a time, or came later. */
+  hasRival(name: string, holderEpoch: bigint, at: number): boolean {
+    return [...this.#callers].some(
+      ([epoch, other]) => other.name === name && epoch > holderEpoch && other.grantedAt >= at,
+    );
   }
 
   /** Records a request, and returns the function that records its response. */
@@ -79,9 +93,13 @@ export class LeaseEvidence {
     const askedAt = this.#clock.now;
     const firstAskedAt = this.#firstAskedAt.get(holderEpoch) ?? askedAt;
     this.#firstAskedAt.set(holderEpoch, firstAskedAt);
+    const fresh = { name: holder.toString(), grantedAt: Number.POSITIVE_INFINITY };
+    const caller = this.#callers.getOrInsert(holderEpoch, fresh);
+    if (caller.name !== fresh.name) this.#report(`two callers have the epoch ${holderEpoch}`);
     return (response) => {
       const id = readGrantedId(response);
       if (id === undefined) return;
+      caller.grantedAt = Math.min(caller.grantedAt, this.#clock.now);
       if (this.#grants.has(id)) {
         this.repeats += 1;
         return;

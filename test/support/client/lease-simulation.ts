@@ -1,6 +1,6 @@
 /**
  * Workers compete for leases on a simulated cluster, while processes pause, messages are lost,
- * disks stall, clocks jump and leaders change.
+ * disks stall, clocks jump, leaders change and a backup is restored.
  */
 
 import type { Method } from "../../../src/client/connection/transport.ts";
@@ -8,9 +8,14 @@ import type { HeldLease } from "../../../src/client/with-lease.ts";
 import { OracleError } from "../../../src/lib/base/errors.ts";
 import { createPrng, type Prng } from "../../../src/lib/base/prng.ts";
 import { Status } from "../../../src/lib/grpc/core/status.ts";
+import { importIntoFileDirectory } from "../../../src/oracle/drivers/file.ts";
 import { isExpired } from "../../../src/oracle/rules/lease.ts";
-import type { Lease } from "../../../src/oracle/rules/state.ts";
+import { type Lease, OracleTables } from "../../../src/oracle/rules/state.ts";
+import { raiseBackup } from "../../../src/recovery/raise-backup.ts";
 import { FailoverCluster } from "../../../src/testing/failover/cluster.ts";
+import { DIRECTORY } from "../../../src/testing/failover/node.ts";
+import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
+import { grantedSince } from "../granted-since.ts";
 import { LeaseEvidence, ROUNDING_MS } from "./lease-evidence.ts";
 import {
   BROKEN,
@@ -38,6 +43,9 @@ export interface LeaseReport {
   readonly repeats: number;
   /** The number of writes that were delayed, or followed by a kill. */
   readonly diskFaults: number;
+  readonly restores: number;
+  /** The number of acquisitions whose holder epoch was a spare one. */
+  readonly spareEpochs: number;
 }
 
 /** The durations of jobs and faults are proportional to `ttlMs`. */
@@ -50,13 +58,38 @@ export async function simulateLeases(
     seed,
     keeps,
     nodes: keeps === "log" ? 3 : 1,
-    server: { leaseTtlFloorMs: ttlMs, windowAheadMs: Math.max(10_000, ttlMs) },
+    server: toSettings(ttlMs),
   });
   return await new Competition(cluster, createPrng(seed), keeps, ttlMs).run(faults);
 }
 
+function toSettings(ttlMs: number) {
+  const windowAheadMs = Math.max(10_000, ttlMs);
+  return { leaseTtlFloorMs: ttlMs, leaseTtlCeilingMs: 2 * ttlMs, windowAheadMs };
+}
+
+/** Backs up a server that keeps a file. The result replaces its disk with a restore of that backup. */
+function backUp(cluster: FailoverCluster, ttlMs: number): (() => Promise<void>) | undefined {
+  const captured = cluster.view?.capture?.();
+  if (captured === undefined) return undefined;
+  const tables = new OracleTables();
+  for (const change of captured) tables.change(change);
+  const exportedAtMs = cluster.date.getTime();
+  const { leaseTtlCeilingMs: leaseTtlCeiling, windowAheadMs: windowAhead } = toSettings(ttlMs);
+  return async () => {
+    cluster.kill(1);
+    const since = grantedSince({ skip: 1, leaseTtlCeiling, windowAhead });
+    raiseBackup(tables, new OracleTables(), since, cluster.date.getTime(), { exportedAtMs });
+    const disk = new FaultyDisk();
+    await importIntoFileDirectory({ directory: DIRECTORY, disk }, tables);
+    cluster.swapDisk(1, disk);
+    cluster.restart(1);
+  };
+}
+
 /**
  * Workers loop on one lease under one leader, while some of them keep pausing and the disk stalls.
+ * Their spare holder epochs are from before a change of leader or a restore.
  * `most` is the greatest number of turns that one worker had during a single wait of another.
  */
 export async function simulateTurns(
@@ -64,11 +97,20 @@ export async function simulateTurns(
   keeps: "log" | "file",
 ): Promise<{ readonly most: number; readonly stalls: number }> {
   const prng = createPrng(seed);
-  const cluster = await FailoverCluster.start({ seed, keeps, nodes: keeps === "log" ? 3 : 1 });
+  const nodes = keeps === "log" ? 3 : 1;
+  const cluster = await FailoverCluster.start({ seed, keeps, nodes, server: toSettings(5_000) });
   const workers = Array.from({ length: 3 + prng.below(3) }, () => cluster.suspendableClient());
   const turns: number[] = [];
   let most = 0;
   try {
+    await cluster.serves();
+    const restore = keeps === "file" ? backUp(cluster, 5_000) : undefined;
+    // The order of their epochs is the opposite of the order of their arrival.
+    for (const { client } of workers.toReversed()) await client.withLease("job", () => undefined);
+    if (restore === undefined) cluster.handOver();
+    else await restore();
+    await cluster.pass(100);
+    await cluster.serves();
     await Promise.all(workers.map(({ client }) => client.getTs()));
     const loops = workers.map(async ({ client }, worker) => {
       while (turns.length < 30) {
@@ -132,6 +174,12 @@ class Competition {
   readonly #outages = new Map<Worker, { readonly fate: Fate; readonly endsAt: number }>();
   readonly #violations: string[] = [];
   readonly #outcomes: string[] = [];
+  /** The holder epoch of each worker's last request to take over. */
+  readonly #takeOvers = new Map<Worker, bigint>();
+  /** When the run restores a backup. It then has no wrong clock, which a restore cannot undo. */
+  readonly #restoreAt: number | undefined;
+  #restores = 0;
+  #spareEpochs = 0;
   #isOver = false;
 
   constructor(cluster: FailoverCluster, prng: Prng, keeps: "log" | "file", ttlMs: number) {
@@ -139,6 +187,7 @@ class Competition {
     this.#prng = prng;
     this.#keeps = keeps;
     this.#ttlMs = ttlMs;
+    this.#restoreAt = keeps === "file" && prng.chance(0.5) ? 2 + prng.below(7) : undefined;
     this.#evidence = new LeaseEvidence(cluster, (problem) => this.#violations.push(problem));
     this.#processes = [this.#connect(0), this.#connect(1), this.#connect(2)];
   }
@@ -150,7 +199,15 @@ class Competition {
     loops.push(this.#work(0, "exclusive"));
     let running = loops.length;
     for (const loop of loops) void loop.then(() => running--);
+    let restore: (() => Promise<void>) | undefined;
     for (let fault = 0; fault < faults && this.#violations.length === 0; fault++) {
+      if (fault === this.#restoreAt && restore !== undefined) {
+        await restore();
+        this.#restores += 1;
+      }
+      if (restore === undefined || this.#prng.chance(0.5)) {
+        restore = backUp(cluster, this.#ttlMs) ?? restore;
+      }
       this.#triggers.add(
         this.#prng.pick([
           "acquireExclusiveLease",
@@ -174,7 +231,14 @@ class Competition {
     this.#evidence.checkGrants();
     const { repeats } = this.#evidence;
     const diskFaults = [...cluster.happened.values()].reduce((sum, count) => sum + count, 0);
-    return { violations: this.#violations, outcomes: this.#outcomes, repeats, diskFaults };
+    return {
+      violations: this.#violations,
+      outcomes: this.#outcomes,
+      repeats,
+      diskFaults,
+      restores: this.#restores,
+      spareEpochs: this.#spareEpochs,
+    };
   }
 
   #connect(worker: Worker): TappedClient {
@@ -189,6 +253,10 @@ class Competition {
       const { leaseId } = sent.request;
       const holding = this.#holdings.find(({ lease }) => lease.id === leaseId);
       if (holding && isHeld(holding.lease)) this.#report(holding, "it is released while held");
+    }
+    if (sent.method === "acquireLease") this.#takeOvers.set(worker, sent.request.holderEpoch);
+    if (sent.method === "acquireExclusiveLease" && this.#evidence.isSpare(sent.request)) {
+      this.#spareEpochs += 1;
     }
     // Most requests for a held lease are refused, and a fault matters more if it affects a grant.
     const isRefused =
@@ -217,6 +285,7 @@ class Competition {
       undefined,
       "wait",
       name === "mixed" ? "take-over" : "fail",
+      name === "mixed" ? prng.pick(["take-over", "fail"] as const) : undefined,
     ] as const);
     const isExclusive = ifHeld !== "take-over";
     const ttlMs = this.#ttlMs * prng.pick([1, 1, 1, 1.5]);
@@ -253,6 +322,10 @@ class Competition {
     } catch (error) {
       if (error === ABORTED) return "aborted";
       const code = error instanceof OracleError ? error.code : undefined;
+      const epoch = this.#takeOvers.get(worker) ?? 0n;
+      if (code === "TSO_FENCED" && !this.#evidence.hasRival(name, epoch, terms.calledAt)) {
+        this.#violations.push(`a take-over that began after every grant failed: ${error}`);
+      }
       const isClosed = this.#processes[worker] !== process;
       const isEndless = ifHeld === "wait" && deadlineMs === undefined && !isClosed;
       // A default call ends with an outage, but never because another caller has the lease.
@@ -417,9 +490,11 @@ class Competition {
       () => cluster.arm("leader", `${disk}/after-write=kill@${nth}`),
       () => cluster.kill(leader),
       () => cluster.sleep(leader, ms),
-      () =>
-        cluster.turnClock(1 + prng.below(cluster.ids.length), prng.pick([1, -1]) * 20 * HOUR_MS),
     ];
+    if (this.#restoreAt === undefined) {
+      const id = 1 + prng.below(cluster.ids.length);
+      faults.push(() => cluster.turnClock(id, prng.pick([1, -1]) * 20 * HOUR_MS));
+    }
     if (this.#keeps === "log") {
       faults.push(
         () => cluster.handOver(),

@@ -8,6 +8,7 @@ import { ScriptedWorld } from "../../support/client/client-world.ts";
 
 const GRANT = AcquireExclusiveLeaseResponse.encode({
   granted: true,
+  created: false,
   epoch: { hi: 0n, lo: 1n },
   lease: {
     id: 7n,

@@ -81,7 +81,14 @@ function leased(script: readonly { readonly answer: Answer; readonly takesMs: nu
   return { world, events, holderEpochs, hold, isHeldByServer: () => world.now < expiresAt };
 }
 
-function createContext(world: ScriptedWorld, client: LeaseContext["client"]): LeaseContext {
+function createContext(
+  world: ScriptedWorld,
+  given: Omit<LeaseContext["client"], "getTsRange">,
+): LeaseContext {
+  const client = {
+    ...given,
+    getTsRange: () => expect.unreachable("a take-over has no spare epoch"),
+  };
   const options = resolveClientOptions("node:1", {});
   const retry = createRetryContext(options, world, new Aborts(), () => undefined);
   return {

@@ -1,5 +1,5 @@
 /** Conditions that the leader checks itself: exclusive leases, and creating a sequence. */
-import { describe, expect, test, vi } from "vitest";
+import { describe, expect, test } from "vitest";
 import { Status } from "../../../src/lib/grpc/core/status.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { LeaseQueues } from "../../../src/server/requests/lease-queues.ts";
@@ -36,19 +36,6 @@ describe("an exclusive lease", () => {
     const answers = (await Promise.all([1n, 2n, 3n, 1n].map((id) => ask(world, id)))).map(value);
     expect(answers.map(({ granted }) => granted)).toEqual([true, false, false, true]);
     expect(new Set(answers.map(({ lease }) => lease.id)).size).toBe(1);
-  });
-
-  test("is refused without a scan of all leases while it is held", async () => {
-    const world = await startServing();
-    const { id } = value(await ask(world, 1n)).lease;
-    const scans = vi.spyOn(world.driver.view(), "leases");
-    expect(value(await ask(world, 2n))).toMatchObject({ granted: false, lease: { id } });
-    expect(scans).toHaveBeenCalledTimes(0);
-
-    // A free name is scanned for, which shows that the count works.
-    await world.serving.releaseLease(BigInt(id));
-    expect(value(await ask(world, 2n)).granted).toBe(true);
-    expect(scans).toHaveBeenCalled();
   });
 
   test("is refused while a superseded lease lasts, also to that lease's caller", async () => {

@@ -664,7 +664,14 @@ export interface AcquireExclusiveLeaseResponse {
   /** The caller's lease if `granted`, or else the lease that was in the way. */
   lease: Lease | undefined;
   granted: boolean;
-  epoch: Epoch | undefined;
+  epoch:
+    | Epoch
+    | undefined;
+  /**
+   * Whether this request created the lease, which then lasts for its TTL from when the request was
+   * sent. Otherwise, a grant may repeat that of an earlier request, and needs a renewal.
+   */
+  created: boolean;
 }
 
 export interface ListLeasesRequest {
@@ -4696,7 +4703,7 @@ export const AcquireExclusiveLeaseRequest: MessageFns<AcquireExclusiveLeaseReque
 };
 
 function createBaseAcquireExclusiveLeaseResponse(): AcquireExclusiveLeaseResponse {
-  return { lease: undefined, granted: false, epoch: undefined };
+  return { lease: undefined, granted: false, epoch: undefined, created: false };
 }
 
 export const AcquireExclusiveLeaseResponse: MessageFns<AcquireExclusiveLeaseResponse> = {
@@ -4709,6 +4716,9 @@ export const AcquireExclusiveLeaseResponse: MessageFns<AcquireExclusiveLeaseResp
     }
     if (message.epoch !== undefined) {
       Epoch.encode(message.epoch, writer.uint32(26).fork()).join();
+    }
+    if (message.created !== false) {
+      writer.uint32(32).bool(message.created);
     }
     return writer;
   },
@@ -4748,6 +4758,14 @@ export const AcquireExclusiveLeaseResponse: MessageFns<AcquireExclusiveLeaseResp
             }
 
             message.epoch = Epoch.decode(reader, reader.uint32());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.created = reader.bool();
             continue;
           }
         }

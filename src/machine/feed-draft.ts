@@ -81,8 +81,8 @@ export class FeedDraft {
     if (feed === undefined) return undefined;
     const head = findHead(feed).position;
     const isAhead = [...listConsumers(tables).values()].some(({ cursor, canRebuild }) => {
-      const distance = (parseCursor(cursor)?.position ?? 0) - head;
-      return !canRebuild && distance > 0 && distance <= this.#unapplied.length;
+      const distance = canRebuild ? 0 : (parseCursor(cursor)?.position ?? 0) - head;
+      return distance > 0 && distance <= this.#unapplied.length;
     });
     return isAhead ? head : undefined;
   }

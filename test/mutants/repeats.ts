@@ -110,9 +110,9 @@ export const REPEAT_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/recovery/state/table-reader.ts",
-        find: "applyCommand(this.state, item);",
+        find: "applyCommand(this.state, item, encoded);",
         replace: `const claims = this.state.tables.get("#claims")?.clone();
-          applyCommand(this.state, item);
+          applyCommand(this.state, item, encoded);
           if (claims) this.state.tables.set("#claims", claims);`,
       },
     ],

@@ -149,7 +149,8 @@ export async function* followFeed(
       const { rows } = machine.openFeed();
       const item = readItem(rows, resolveCursor(rows, cursor));
       if (item === undefined) {
-        await reads.nextChange(signal);
+        const { changeCount } = machine;
+        await reads.nextChange(signal, () => machine.changeCount !== changeCount);
       } else {
         cursor = item.cursor;
         yield item;
@@ -159,10 +160,6 @@ export async function* followFeed(
   } catch (error) {
     if (!signal?.aborted || error !== signal.reason) throw error;
   }
-}
-
-export function isMigration({ bytes }: StoredItem): boolean {
-  return itemCodec.decode(bytes).type === "migration";
 }
 
 /** @throws OracleError TSO_CURSOR_LOST for a migration, with its `cursor` */

@@ -229,7 +229,7 @@ export function decodeFrameHead(
   };
 }
 
-/** Returns undefined if the body is incomplete or damaged. */
+/** Returns undefined if the body is incomplete or damaged. The operations are views of `segment`. */
 export function decodeFrameBody(
   segment: Uint8Array,
   at: number,
@@ -249,7 +249,7 @@ export function decodeFrameBody(
     if (position + 4 > end) return undefined;
     const length = view.getUint32(position, true);
     if (position + 4 + length > end) return undefined;
-    ops.push(new Uint8Array(segment.subarray(position + 4, position + 4 + length)));
+    ops.push(new Uint8Array(segment.buffer, segment.byteOffset + position + 4, length));
     position += 4 + length;
   }
   return { meta, ops };

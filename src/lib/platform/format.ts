@@ -8,7 +8,10 @@ export const DATE_MS_MAX = 8_640_000_000_000_000;
 
 /** Rounds to a whole number and groups the digits: `12,345`. */
 export function formatCount(count: number | bigint): string {
-  return (typeof count === "number" ? Math.round(count) : count).toLocaleString("en-US");
+  return `${typeof count === "number" ? Math.round(count) : count}`.replace(
+    /\B(?=(\d{3})+$)/g,
+    ",",
+  );
 }
 
 /** Formats a count with its noun: `3 calls`, `1 call`. */

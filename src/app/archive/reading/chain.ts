@@ -16,6 +16,8 @@ import { decodeSegment, parseSegmentName, type Segment } from "../files/segments
 export interface ArchivedChange {
   readonly cursor: Cursor;
   readonly item: FeedItem;
+  /** The encoded item. */
+  readonly bytes?: Uint8Array;
 }
 
 /** Where the changes of one machine are, and where they continue a backup. */
@@ -106,7 +108,7 @@ export async function* readChain(chain: Chain): AsyncGenerator<ArchivedChange> {
         if (lastRead.position <= end.position) continue;
         if (end.position === through?.position) break;
         end = lastRead;
-        yield { cursor: end, item: itemCodec.decode(bytes) };
+        yield { cursor: end, item: itemCodec.decode(bytes), bytes };
       }
       if (end.position === through?.position) break;
     }

@@ -1,11 +1,13 @@
 /** Finds a point among the changes of an archive. */
+
 import { isDeepStrictEqual } from "node:util";
 import { OracleError } from "../../../lib/base/errors.ts";
 import type { Disk } from "../../../lib/disk/disk.ts";
-import { type Cursor, formatCursor } from "../../../machine/feed.ts";
+import { type Cursor, formatCursor, isMigration } from "../../../machine/feed.ts";
 import type { Pace } from "../../calls/reads.ts";
 import { findLostFile } from "../files/base-list.ts";
 import type { Base, BaseMachine } from "../files/bases.ts";
+import { salvageItems } from "../files/segments.ts";
 import { describeUncovered, type Point } from "../planning/points.ts";
 import { type ArchivedChange, type Chain, openBaseChain, readChain } from "./chain.ts";
 
@@ -60,7 +62,7 @@ export async function findCut(
   point: Point,
   endsAtMigration: boolean,
 ): Promise<bigint | undefined> {
-  if (point.type === "end" && !endsAtMigration) return undefined;
+  if (point.type === "end" && !(endsAtMigration && (await mayMigrate(chains)))) return undefined;
   const wanted = point.type === "cursor" ? await findInChains(chains, point.cursor) : undefined;
   // A migration has no timestamp, so the other machines stop at the command that follows it.
   let cut = wanted?.item.type === "command" ? wanted.item.timestamp : undefined;
@@ -79,6 +81,17 @@ export async function findCut(
     }
   }
   return cut;
+}
+
+/** Looks for a migration without decoding the commands. An unreadable file may have one. */
+async function mayMigrate(chains: readonly Chain[]): Promise<boolean> {
+  for (const chain of chains) {
+    for (const { path, disk = chain.disk } of chain.segments) {
+      const items = await disk.read(path).then(salvageItems, () => undefined);
+      if (items?.some((bytes) => isMigration({ bytes })) !== false) return true;
+    }
+  }
+  return false;
 }
 
 async function findInChains(chains: readonly Chain[], wanted: Cursor): Promise<ArchivedChange> {

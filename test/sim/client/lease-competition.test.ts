@@ -1,5 +1,5 @@
 import * as fc from "fast-check";
-import { expect } from "vitest";
+import { expect, test } from "vitest";
 import {
   type LeaseReport,
   simulateLeases,
@@ -37,6 +37,11 @@ for (const { keeps, length, ttls, faults, quickRuns, runs } of SETUPS) {
     },
   );
 }
+
+test("a function that finishes while its process is suspended starts no renewals", async () => {
+  const report = await simulateLeases(2_048_169_927, "file", { ttlMs: 40_000, faults: 10 });
+  expect(report).toMatchObject({ violations: [], restores: 1 });
+});
 
 function expectCoverage(
   reports: readonly LeaseReport[],

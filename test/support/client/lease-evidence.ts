@@ -27,6 +27,7 @@ export class LeaseEvidence {
   readonly #clock: { readonly now: number };
   readonly #report: (problem: string) => void;
   readonly #grants = new Map<bigint, Grant>();
+  readonly #checked = new Set<bigint>();
   /** By holder epoch. */
   readonly #firstAskedAt = new Map<bigint, number>();
   /** By holder epoch: the name that it was used for, and when it was first granted. */
@@ -73,9 +74,15 @@ export class LeaseEvidence {
     };
   }
 
-  /** Checks that each exclusive grant waited for the release or the expiry of all earlier leases. */
+  /**
+   * Checks that each exclusive grant since the last call waited for the release or the expiry of all
+   * earlier leases. Call it before a restore too: a delayed renewal of a lease that the backup has
+   * brought back says nothing about the grants before it.
+   */
   checkGrants(): void {
     for (const [id, { name, isExclusive, answeredAt }] of this.#grants) {
+      if (this.#checked.has(id)) continue;
+      this.#checked.add(id);
       for (const [otherId, other] of this.#grants) {
         if (!isExclusive || otherId >= id || other.name !== name) continue;
         const expiresAt = Math.max(other.firstAskedAt, other.renewedAt) + other.ttlMs;

@@ -202,6 +202,7 @@ class Competition {
     let restore: (() => Promise<void>) | undefined;
     for (let fault = 0; fault < faults && this.#violations.length === 0; fault++) {
       if (fault === this.#restoreAt && restore !== undefined) {
+        this.#evidence.checkGrants();
         await restore();
         this.#restores += 1;
       }

@@ -45,6 +45,11 @@ export class LeaseEvidence {
     return Math.max(grant.askedAt, grant.renewedAt) + grant.ttlMs - this.#clock.now;
   }
 
+  /** Whether the servers that made a grant have since been replaced by a restore. */
+  isBeforeRestore(id: bigint): boolean {
+    return this.#checked.has(id);
+  }
+
   /** Whether a request's holder epoch is new, and follows one that another call has used. */
   isSpare({ holderEpoch }: { readonly holderEpoch: bigint }): boolean {
     return !this.#callers.has(holderEpoch) && this.#callers.has(holderEpoch - 1n);

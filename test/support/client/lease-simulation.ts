@@ -398,7 +398,8 @@ class Competition {
     }
     const clock = this.#cluster.view?.clock ?? 0;
     let leftMs = this.#evidence.findProvenMs(token);
-    for (const { id, expiresAtMs } of this.#stored(name)) {
+    const stored = this.#evidence.isBeforeRestore(token) ? [] : this.#stored(name);
+    for (const { id, expiresAtMs } of stored) {
       if (id < token) report(`lease ${id} is unexpired by the oracle's clock`);
       if (BigInt(id) === token) leftMs = Math.min(leftMs, expiresAtMs - clock);
     }

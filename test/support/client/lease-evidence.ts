@@ -17,8 +17,6 @@ interface Grant {
   readonly answeredAt: number;
   /** When the latest successful renewal was sent. */
   renewedAt: number;
-  /** When the first release was sent. */
-  releasedAt: number;
 }
 
 export class LeaseEvidence {
@@ -27,6 +25,8 @@ export class LeaseEvidence {
   readonly #clock: { readonly now: number };
   readonly #report: (problem: string) => void;
   readonly #grants = new Map<bigint, Grant>();
+  /** When each first release was sent. A refusal can name a lease before its grant has arrived. */
+  readonly #releasedAt = new Map<bigint, number>();
   readonly #checked = new Set<bigint>();
   /** By holder epoch. */
   readonly #firstAskedAt = new Map<bigint, number>();
@@ -68,14 +68,10 @@ export class LeaseEvidence {
     if (method === "acquireLease" || method === "acquireExclusiveLease") {
       return this.#onAcquisition(request, method === "acquireExclusiveLease");
     }
-    const isOfLease = method === "renewLease" || method === "releaseLease";
-    const grant = isOfLease ? this.#grants.get(request.leaseId) : undefined;
-    if (grant !== undefined && method === "releaseLease") {
-      grant.releasedAt = Math.min(grant.releasedAt, now);
-    }
+    if (method === "releaseLease") this.#releasedAt.getOrInsert(request.leaseId, now);
+    const grant = method === "renewLease" ? this.#grants.get(request.leaseId) : undefined;
     return () => {
-      if (grant === undefined || method !== "renewLease") return;
-      grant.renewedAt = Math.max(grant.renewedAt, now);
+      if (grant !== undefined) grant.renewedAt = Math.max(grant.renewedAt, now);
     };
   }
 
@@ -91,7 +87,10 @@ export class LeaseEvidence {
       for (const [otherId, other] of this.#grants) {
         if (!isExclusive || otherId >= id || other.name !== name) continue;
         const expiresAt = Math.max(other.firstAskedAt, other.renewedAt) + other.ttlMs;
-        if (Math.min(expiresAt, other.releasedAt) > answeredAt + ROUNDING_MS) {
+        if (
+          Math.min(expiresAt, this.#releasedAt.get(otherId) ?? expiresAt) >
+          answeredAt + ROUNDING_MS
+        ) {
           this.#report(`${id} was granted at ${answeredAt}, but ${otherId} lasted to ${expiresAt}`);
         }
       }
@@ -124,7 +123,6 @@ export class LeaseEvidence {
         askedAt,
         answeredAt: this.#clock.now,
         renewedAt: 0,
-        releasedAt: Number.POSITIVE_INFINITY,
       });
     };
   }

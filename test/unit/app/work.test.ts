@@ -3,7 +3,8 @@ import { afterEach, expect, test, vi } from "vitest";
 import { formatCount } from "../../../src/lib/platform/format.ts";
 import { listConsumers } from "../../../src/machine/built-ins/cursors.ts";
 import { itemCodec } from "../../../src/machine/feed.ts";
-import { FEED_TABLE } from "../../../src/machine/tables/catalog.ts";
+import { FEED_TABLE, findProblem } from "../../../src/machine/tables/catalog.ts";
+import { toIndexSpec } from "../../../src/machine/tables/index-view.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { copyArchive, restore } from "../../support/disk/archives.ts";
 import { start } from "../../support/disk/archiving-cluster.ts";
@@ -57,6 +58,15 @@ test("the readings of a node measure each consumer once", async () => {
   const status = vi.spyOn(run.hosted("busy").consumers, "status");
   expect(run.node.server.readings().log?.machines?.[0]?.consumers).toHaveLength(2);
   expect(status).toHaveBeenCalledOnce();
+});
+
+test("looking up each index of a catalog reads that catalog once", () => {
+  const specs = Array.from({ length: 200 }, (_, at) => toIndexSpec("t", `by${at}`, [`f${at}`]));
+  let reads = 0;
+  const get = (spec: object, field: string) => ++reads && Reflect.get(spec, field);
+  const indexes = specs.map((spec) => new Proxy<typeof spec>(spec, { get }));
+  for (const { id } of specs) expect(findProblem(indexes, id)).toBeUndefined();
+  expect(reads).toBeLessThan(4 * specs.length);
 });
 
 test("a count is formatted as in en-US, without the cost of a locale", () => {

@@ -134,6 +134,7 @@ const REJECTING: Calls = {
   "Channel.propose": (options) => t.channel(node().log, "shop").propose(new Uint8Array(1), options),
   "Channel.barrier": (options) => t.channel(node().log, "shop").barrier(options),
   "AppNode.read": (options) => node().read(nothing, options),
+  "AppNode.archived": (options) => node().archived(options),
   "AppNode.waitFor": (options) => node().waitFor(nothing, options),
   "AppNode.changes": (options) => first(node().changes("shop", options)),
   "AppNode.scan": (options) => node().scan("shop", options),

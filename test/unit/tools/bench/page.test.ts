@@ -149,7 +149,7 @@ test("a catch-up or a restore has its size, and its median and range in seconds"
   const times = { commands: 50_000, medianMs: 1_540, lowestMs: 900, highestMs: 12_300 };
   const lines = SCALE_ROWS.map(({ name: bench }) => ({ line: "ratio", bench, ...times }));
   const { page } = writeSections(PAGE, SECTIONS, [...createRun([]), ...lines]);
-  expect(readTable(page, "scale").body.at(-1)).toEqual(["Restore", "50,000", "1.5 (0.9–12)"]);
+  expect(readTable(page, "scale").body.at(-2)).toEqual(["Restore", "50,000", "1.5 (0.9–12)"]);
 });
 
 test("conditions are stated once, until their last table is replaced", () => {

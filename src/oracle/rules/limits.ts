@@ -1,5 +1,8 @@
 import { type IntegerRange, integerOption } from "../../lib/base/options.ts";
 
+/** The longest time for which a leader may reuse a confirmation, in ms. */
+export const REUSE_MS_MAX = 1_000;
+
 /**
  * The limits of the oracle's state. They are stored in the state, because every replica must refuse
  * the same commands. The first take-over sets them. After that they can be raised, but never

@@ -86,6 +86,11 @@ export async function verify(options: VerifyOptions): Promise<Verified> {
       options.onProgress(findings(true), calls.length),
     );
     await load.stop();
+    // A node that was down in the last round may have returned since.
+    const asked = calls.filter(({ method }) => method === "getTs");
+    const isDown = (node: string): boolean =>
+      asked.findLast(({ endpoint }) => endpoint === node)?.reply.type === "lost";
+    await Promise.all(endpoints.filter(isDown).map((node) => probeNode(caller, node)));
     return { findings: findings(false), calls: calls.length };
   } finally {
     signal.removeEventListener("abort", end);

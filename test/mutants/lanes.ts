@@ -47,8 +47,8 @@ export const LANE_MUTANTS: readonly Mutant[] = [
   lanes(
     "a rebuild overtakes earlier changes",
     DELIVERY,
-    "await lanes.drain();\n        if (signal.aborted)",
-    "if (signal.aborted)",
+    "await lanes.drain();\n        if (lanes.signal.aborted)",
+    "if (lanes.signal.aborted)",
   ),
   lanes(
     "a failure of orderBy repeats finished changes",

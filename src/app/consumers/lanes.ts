@@ -58,6 +58,7 @@ export class Lanes {
 
   /** The oldest change, if it waits for a retry, or has filled the window although more could run. */
   get obstacle(): PendingChange | undefined {
+    if (this.signal.aborted) return undefined;
     const { size, concurrency } = this.#options;
     const isBlocked = this.#window.length >= size && this.#running < concurrency;
     return isBlocked || this.#window[0]?.stopTimer ? this.#window[0] : undefined;
@@ -74,7 +75,7 @@ export class Lanes {
     return this.#waitUntil(() => this.#window.length < this.#options.size || this.signal.aborted);
   }
 
-  /** Adds an item that needs no handler. */
+  /** Adds an item that no handler may see. The cursor passes it only after the earlier changes. */
   skip({ cursor }: StoredItem): void {
     const last = this.#window.at(-1);
     if (last === undefined) this.#options.onAdvance(formatCursor(cursor));

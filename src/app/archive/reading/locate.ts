@@ -1,5 +1,4 @@
 /** Finds a point among the changes of an archive. */
-
 import { isDeepStrictEqual } from "node:util";
 import { OracleError } from "../../../lib/base/errors.ts";
 import type { Disk } from "../../../lib/disk/disk.ts";

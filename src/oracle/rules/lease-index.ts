@@ -22,10 +22,13 @@ export interface Lease {
   readonly supersededBy?: bigint | undefined;
 }
 
+/** Two levels of nodes of this size hold the default limit of leases. */
+const createIndex = <K, V>(compare: (a: K, b: K) => number) => createTree<K, V>(compare, 128);
+
 export class LeaseIndex {
-  readonly #byId = createTree<number, Lease>((a, b) => a - b);
-  readonly #byBound = createTree<Lease, true>((a, b) => a.bound - b.bound || a.id - b.id);
-  readonly #byEnd = createTree<Lease, true>((a, b) => a.expiresAtMs - b.expiresAtMs || a.id - b.id);
+  readonly #byId = createIndex<number, Lease>((a, b) => a - b);
+  readonly #byBound = createIndex<Lease, 1>((a, b) => a.bound - b.bound || a.id - b.id);
+  readonly #byEnd = createIndex<Lease, 1>((a, b) => a.expiresAtMs - b.expiresAtMs || a.id - b.id);
   readonly #supersededByHolder = new Map<string, Set<Lease>>();
 
   /** Infinite without leases. */
@@ -54,8 +57,8 @@ export class LeaseIndex {
   set(lease: Lease): void {
     this.delete(lease.id);
     this.#byId.set(lease.id, lease);
-    this.#byBound.set(lease, true);
-    this.#byEnd.set(lease, true);
+    this.#byBound.set(lease, 1);
+    this.#byEnd.set(lease, 1);
     if (lease.supersededBy === undefined) return;
     const key = decodeLatin1(lease.holder);
     this.#supersededByHolder.set(key, (this.#supersededByHolder.get(key) ?? new Set()).add(lease));

@@ -17,11 +17,17 @@ interface WantedLease {
   readonly ttlMs: number;
 }
 
+/** Acquisitions that wait until the last of them is due, to share a wake-up and a commit. */
+type DelayedGroup = { room: number; dueAt: number; ended?: Promise<void> };
+/** A full group delays its first member by a further 70 ms. */
+const GROUP_SIZE_MAX = 64;
+
 export class LeaseLeads {
   readonly #parts: LeaseLeadsParts;
   readonly #pace: TokenPace;
   /** The acquisitions that were admitted and have not ended, and the last one's expected token. */
   #admitted = { count: 0, token: 0 };
+  #delayed: DelayedGroup = { room: 0, dueAt: 0 };
 
   constructor(parts: LeaseLeadsParts) {
     this.#parts = parts;
@@ -58,11 +64,23 @@ export class LeaseLeads {
       // A restore also allows for the lead of a stored clock.
       const waitMs = this.#pace.reserve(token - Math.max(now, clock), timers.now());
       if (waitMs <= 0) return await acquire(false);
-      await pending.run(() => timers.wait(waitMs, AbortSignal.any([leadership.ended])));
+      if (this.#delayed.room === 0) this.#delayed = { room: GROUP_SIZE_MAX, dueAt: 0 };
+      const group = this.#delayed;
+      group.room -= 1;
+      group.dueAt = timers.now() + waitMs;
+      await pending.run(() => (group.ended ??= this.#delay(group, leadership.ended)));
       return gate.leadership === leadership ? await acquire(true) : gate.createRefusal();
     } finally {
       admitted.count -= 1;
     }
+  }
+
+  async #delay(group: DelayedGroup, ended: AbortSignal): Promise<void> {
+    for (let dueAt = 0; dueAt !== group.dueAt;) {
+      dueAt = group.dueAt;
+      await this.#parts.timers.wait(dueAt - this.#parts.timers.now(), AbortSignal.any([ended]));
+    }
+    group.room = 0;
   }
 
   /** The consumers of an application are exempt, because the limit would stop them. */

@@ -138,6 +138,7 @@ export class ManualTimers implements ServerTimers {
   }
 
   wait(ms: number, signal: AbortSignal): Promise<void> {
+    if (signal.aborted) return Promise.resolve();
     return new Promise((resolve) => {
       const end = (): void => {
         this.#due.delete(timer);

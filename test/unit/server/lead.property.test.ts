@@ -34,6 +34,7 @@ const DEFAULTS = { windowAheadMs: 3_000, failoverAdvanceMs: 1_000 };
 /** A series of servers on one store. Time passes only in `pass`, and while a call is delayed. */
 class Servers {
   tables = new OracleTables();
+  commits = 0;
   #world: ServingWorld | undefined;
   #startedAt = START_MS;
   #names = 0;
@@ -65,6 +66,7 @@ class Servers {
       exclusive: true,
       open: async () => tables.capture(),
       commit: async (changes) => {
+        this.commits += 1;
         for (const change of changes) tables.change(change);
         return "committed";
       },
@@ -248,6 +250,23 @@ test.each([
   await servers.start(DEFAULTS, { afterMs });
   const { answers, tookMs } = await servers.burst(count, 10_000);
   expect([answers.filter(({ ok }) => ok).length, tookMs]).toEqual([count, 0]);
+});
+
+test("delayed acquisitions share their commits, and a long queue keeps moving", async () => {
+  const servers = new Servers();
+  await servers.start(SMALL);
+  await servers.burst(200, 120);
+  const { commits, now: beganAt } = servers;
+  const waitsMs: number[] = [];
+  for (let callers = 0; callers < 640; callers++) {
+    void servers
+      .acquire(120)
+      .then((answer) => waitsMs.push(value(answer) && servers.now - beganAt));
+  }
+  for (await settle(); waitsMs.length < 640; await settle()) await servers.world.pass(1);
+  expect(servers.commits - commits).toBeLessThan(64);
+  expect(Math.max(...waitsMs.map((ms, at) => ms - 1.1 * at))).toBeLessThan(75);
+  expect(waitsMs.at(-1)).toBeGreaterThan(640);
 });
 
 test("a delayed acquisition ends with the leadership", async () => {

@@ -20,6 +20,6 @@ export interface Tree<K, V> {
   clone(): Tree<K, V>;
 }
 
-export function createTree<K, V>(compare: (a: K, b: K) => number): Tree<K, V> {
-  return new BTree<K, V>(undefined, compare);
+export function createTree<K, V>(compare: (a: K, b: K) => number, nodeSize = 32): Tree<K, V> {
+  return new BTree<K, V>(undefined, compare, nodeSize);
 }

@@ -12,10 +12,8 @@ export class Reached {
   require(minRuns: number, branches: readonly string[]): (numRuns: number) => void {
     return (numRuns) => {
       if (numRuns < minRuns) return;
-      expect(
-        branches.filter((branch) => !this.#branches.has(branch)),
-        "not reached",
-      ).toEqual([]);
+      const missed = branches.filter((branch) => !this.#branches.has(branch));
+      expect(missed, `not reached: ${missed.join("; ")}`).toEqual([]);
     };
   }
 }

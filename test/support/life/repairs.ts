@@ -91,7 +91,10 @@ class Books {
     const other = this.#life.pick(PODS);
     const { machine } = this.#node.parts.application.findMachine("a");
     // The abort falls exactly between two batches.
-    const stopWatching = machine.watchCommands(() => fault === "abort" && aborted.abort());
+    const stopWatching = machine.watchFeed({
+      beforeCommand: () => fault === "abort" && aborted.abort(),
+      beforeShrinking: () => undefined,
+    });
     const attempts = [revertOn(this.#pod, aborted.signal)];
     if (fault === "operator") attempts.push(revertOn(other));
     if (prng.chance(0.5)) await this.#waitForBatch(attempts);

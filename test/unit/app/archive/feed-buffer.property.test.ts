@@ -32,7 +32,7 @@ property(
       const listeners = new Set<(call: CommandItem) => void>();
       const machine = {
         state: { catalog: { feed }, tables: new Map([[FEED_TABLE, rows]]) },
-        watchCommands(listener: (call: CommandItem) => void) {
+        watchFeed({ beforeCommand: listener }: { beforeCommand: (call: CommandItem) => void }) {
           listeners.add(listener);
           return () => listeners.delete(listener);
         },

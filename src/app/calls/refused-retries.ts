@@ -1,10 +1,13 @@
 /**
- * Answers the retry of a claimed call that this release refuses, for example because its schema has
- * become stricter. The refusal would tell the caller that the first call had no effect.
+ * Answers the retry of a claimed call that is refused, for example because its schema has become
+ * stricter. The refusal would tell the caller that the first call had no effect.
  */
 import type { CallLimits } from "../../client/limits.ts";
 import { OracleError } from "../../lib/base/errors.ts";
 import { type Claim, ClaimDraft, parseClaim } from "../../machine/claims.ts";
+import type { Call } from "../../machine/entries.ts";
+import { claimOf } from "../../machine/features.ts";
+import type { CallResult } from "../../machine/sessions/call-sessions.ts";
 import { CLAIMS_TABLE } from "../../machine/tables/catalog.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { Reads } from "./reads.ts";
@@ -33,8 +36,23 @@ export async function recallResult(
 ): Promise<Uint8Array | OracleError> {
   const claim = refusedClaims.get(error);
   if (claim === undefined) return error;
-  const find = () => new ClaimDraft(machine.state.tables.get(CLAIMS_TABLE)).findResult(claim);
+  const find = () => findStored(machine, claim);
   const result = await reads.until(find, () => true, limits);
   if (result?.type === "failed") return new OracleError(result.code, result.detail);
   return result?.value ?? error;
+}
+
+/** A session without room stores a refusal even for a retry, whose result the claim still has. */
+export function recallIfOverloaded(
+  machine: DefinedMachine,
+  { command }: Call,
+  result: CallResult | undefined,
+): CallResult | undefined {
+  if (result?.type !== "failed" || result.code !== "TSO_OVERLOADED") return result;
+  const claim = parseClaim(claimOf(command) ?? "");
+  return (claim && findStored(machine, claim)) ?? result;
+}
+
+function findStored({ state }: DefinedMachine, claim: Claim): CallResult | undefined {
+  return new ClaimDraft(state.tables.get(CLAIMS_TABLE)).findResult(claim);
 }

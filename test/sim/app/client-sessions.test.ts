@@ -131,7 +131,7 @@ test("a user's abandoned sessions stop neither its open ones nor another user", 
   const options = { machines, expose, access, nodes: 1, maxStateBytes: 8 * KIB * KIB };
   await using cluster = await TestCluster.start(options);
   const early = cluster.connect({ user: "shop" }).machines.store;
-  await early.add(1);
+  await early.add(1, { claim: "first" });
   const callOnce = (user: string) =>
     toCode(cluster.connect({ user }).machines.store.echo(20 * KIB));
   const codes: string[] = [];
@@ -144,6 +144,9 @@ test("a user's abandoned sessions stop neither its open ones nor another user", 
   // Results fill the rest of the user's room, and a refused call has no effect.
   await cluster.connect({ user: "blog" }).machines.store.echo(250 * KIB);
   expect(await toCode(early.add(1))).toBe("TSO_OVERLOADED");
+  expect(await toCode(early.add(1, { claim: "second" }))).toBe("TSO_OVERLOADED");
+  expect(await early.add(1, { claim: "first" }), "a retry receives its result").toBe(1);
+  expect(await toCode(early.add(2, { claim: "first" }))).toBe("TSO_CLAIM_DIFFERS");
   expect(await countRows(cluster)).toBe(2);
   ageSessions(cluster.node(1), "store");
   await cluster.until("the sessions have ended", () => findSessions(cluster).size === 0);

@@ -1,6 +1,7 @@
 /**
  * Compares the rules, the claim store and the codecs with a naive model. The cases cover log
  * entries of formats 3 to 6, snapshots that are read while commands continue, and the file driver.
+ * The limits are low enough to refuse requests, which are retried before and after a raise.
  */
 import * as fc from "fast-check";
 import { expect } from "vitest";
@@ -8,16 +9,18 @@ import { hashString } from "../../../src/lib/base/collections/hash.ts";
 import type { Epoch } from "../../../src/lib/base/epoch.ts";
 import type { ConsensusDriver, OracleView } from "../../../src/oracle/driver.ts";
 import { fileDriver } from "../../../src/oracle/drivers/file.ts";
+import type { GroupOutcome } from "../../../src/oracle/rules/blocks.ts";
 import type { ClaimAnswer, ClaimRequest } from "../../../src/oracle/rules/claims/commands.ts";
 import { commandCodec, outcomeCodec } from "../../../src/oracle/rules/codec.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
-import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
+import { DEFAULT_LIMITS, type OracleLimits } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { encodeBatch } from "../../support/oracle/batch-formats.ts";
 import { at, chunksOf, restored } from "../../support/oracle/oracle-life.ts";
 import { property } from "../../support/property.ts";
-import { ClaimModel } from "./claim-model.ts";
+import { Reached } from "../../support/reached.ts";
+import { ClaimModel, SESSION_ANSWERS } from "./claim-model.ts";
 
 const HOUR_MS = 3_600_000;
 /** Sequences that begin shortly before 2^53 and 2^64. */
@@ -48,17 +51,25 @@ const NAMES = [
 ];
 const LONG_NAMES = ["x".repeat(256), "x".repeat(257), "é".repeat(128), "é".repeat(129)];
 const block = fc.record({
-  key: fc.constantFrom("a", "a", "ü", "wide", "ending"),
+  key: fc.constantFrom("a", "a", "ü", "wide", "ending", "b", "longer than six"),
   count: fc.constantFrom(1, 1, 1, 2, 200, 0),
 });
-const blocks = fc.array(block, { minLength: 1, maxLength: 2 });
+const blocks = fc.oneof(fc.tuple(block), fc.array(block, { minLength: 1, maxLength: 3 }));
+const limits = fc
+  .record({
+    maxKeys: fc.constantFrom(3, 3, 4, 10_000),
+    maxKeyBytes: fc.constantFrom(6, 128),
+    maxCount: fc.constantFrom(1, 2, 65_536),
+    maxBatchKeys: fc.constantFrom(1, 2, 128),
+  })
+  .map((low): OracleLimits => ({ ...DEFAULT_LIMITS, ...low }));
 const ageMs = fc.constantFrom(undefined, 0, 0, 1_000, HOUR_MS, -HOUR_MS / 4, -5 * HOUR_MS);
 const serial = fc.integer({ min: 1, max: 8 });
-const id = fc.integer({ min: 1, max: 4 });
+const id = fc.constantFrom<number[]>(1, 1, 1, 2, 3, 4);
 const settings = fc.record({
-  maxClaims: fc.constantFrom(1e6, 1e6, 5),
+  maxClaims: fc.constantFrom(1e6, 1e6, 2, 5),
   retentionMs: fc.constantFrom(0, HOUR_MS, 3 * HOUR_MS),
-  maxSessions: fc.constant(3),
+  maxSessions: fc.constantFrom(1, 3),
 });
 const request = fc.oneof(
   fc.record({ blocks, name: fc.constantFrom(...NAMES, ...LONG_NAMES), ageMs }),
@@ -73,6 +84,9 @@ const batchNames = fc.oneof(
       Array.from({ length }, (_, index) => `${prefix}${from + index}`),
     ),
 );
+const plain = fc.record({ plain: fc.array(blocks, { minLength: 1, maxLength: 4 }) });
+/** Earlier requests, counted backwards. */
+const retries = fc.record({ retries: fc.array(fc.nat(40), { minLength: 8, maxLength: 16 }) });
 const step = fc.oneof(
   { weight: 6, arbitrary: fc.record({ requests: fc.array(request, { minLength: 1 }) }) },
   { weight: 4, arbitrary: fc.record({ block, names: batchNames, ageMs }) },
@@ -81,13 +95,32 @@ const step = fc.oneof(
     weight: 6,
     arbitrary: fc.record({ act: fc.constantFrom("open", "tidy", "capture", "reopen") }),
   },
-  fc.record({ settings }),
+  { weight: 2, arbitrary: fc.record({ settings }) },
   fc.record({ close: id }),
+  fc.record({ raise: fc.constant(DEFAULT_LIMITS) }),
+  plain,
+  retries,
 );
 type Step = typeof step extends fc.Arbitrary<infer T> ? T : never;
 
+const LIMITS = ["key-limit", "invalid-key", "invalid-count", "too-many-keys"];
+const MARKS = [
+  ...[...LIMITS, "claim-limit"].map((reason) => `a claim is granted after ${reason}`),
+  ...LIMITS.map((reason) => `a session repeats ${reason} after a raise`),
+  ...["key-limit", "claim-limit"].map((reason) => `a claim is repeated next to ${reason}`),
+  "a session is repeated next to key-limit",
+  "session-limit",
+];
+const FULL_SESSION_MARKS = [
+  "a session is repeated next to answer-limit",
+  "a session is granted after answer-limit",
+];
+const reached = new Reached();
+
 class Replicas {
-  readonly model = new ClaimModel();
+  readonly model: ClaimModel;
+  /** The requests so far, with the first refusal of each. */
+  readonly #sent = new Map<ClaimRequest, string | undefined>();
   readonly #disk = new FaultyDisk();
   #machine = new OracleMachine();
   #driver: ConsensusDriver | undefined;
@@ -95,13 +128,17 @@ class Replicas {
   /** An unread snapshot, and the log after it. */
   #late: { view: ReturnType<OracleMachine["capture"]>; log: [Uint8Array, Epoch][] } | undefined;
 
+  constructor(limits: OracleLimits) {
+    this.model = new ClaimModel(limits);
+  }
+
   async open(): Promise<void> {
     const place = { directory: "/data", disk: this.#disk, segmentBytes: 4_096 };
     this.#driver = await fileDriver({ ...place, create: this.#under.epoch === 0n });
     // The driver leads for as long as it has a subscriber.
     const { value } = await this.#driver.leadership()[Symbol.asyncIterator]().next();
     this.#under.epoch = value.epoch;
-    const window = { failoverAdvanceMs: 0, maxClockJumpMs: 2 ** 45, limits: DEFAULT_LIMITS };
+    const window = { failoverAdvanceMs: 0, maxClockJumpMs: 2 ** 45, limits: this.model.limits };
     const outcome = await this.apply({ type: "take-over", ...this.#under, ...window });
     if (outcome.type === "taken-over") this.model.highWater = outcome.highWater;
   }
@@ -133,6 +170,22 @@ class Replicas {
     } else if ("close" in step) {
       await this.apply({ type: "session-close", epoch: under.epoch, id: step.close });
       model.sessions.delete(step.close);
+    } else if ("raise" in step) {
+      await this.apply({ type: "raise-limits", epoch: under.epoch, limits: step.raise });
+      model.limits = step.raise;
+    } else if ("plain" in step) {
+      const outcome = await this.apply({
+        type: "sequence",
+        epoch: under.epoch,
+        groups: step.plain,
+      });
+      expect(outcome.type === "sequence" && outcome.groups.map(asModelAnswer)).toEqual(
+        step.plain.map((group) => model.answerPlain(group)),
+      );
+    } else if ("retries" in step) {
+      const sent = [...this.#sent.keys()];
+      const retries = step.retries.flatMap((age) => sent.at(-1 - (age % sent.length)) ?? []);
+      if (retries.length > 0) await this.#ask(retries);
     } else if ("requests" in step) {
       await this.#ask(
         step.requests.map(
@@ -149,8 +202,10 @@ class Replicas {
         encodeBatch({ ...under, ...step.block, claims }),
       );
     } else if (step.act === "open") {
-      await this.apply({ type: "session-open", ...under });
-      model.open();
+      const outcome = await this.apply({ type: "session-open", ...under });
+      const id = model.open();
+      expect(outcome).toMatchObject(id ? { id } : { refusal: { reason: "session-limit" } });
+      if (id === undefined) reached.note("session-limit");
     } else if (step.act === "tidy") {
       const claims = [...model.claims.values()];
       const sessions = [...model.sessions.keys()];
@@ -163,6 +218,20 @@ class Replicas {
       this.#continueFromSnapshot();
       this.#late = { view: this.#machine.capture(), log: [] };
     }
+  }
+
+  /** Fills a new session with answers, retries at that limit, and acknowledges some answers. */
+  async fillSession(): Promise<void> {
+    for (const close of [...this.model.sessions.keys()]) await this.take({ close });
+    await this.take({ act: "open" });
+    const [id = 0] = this.model.sessions.keys();
+    const blocks = [{ key: "wide", count: 1 }];
+    const create = (serial: number, done = 0) =>
+      ({ type: "session", blocks, id, serial, done }) as const;
+    const all = Array.from({ length: SESSION_ANSWERS + 2 }, (_, at) => create(at + 1));
+    for (let at = 0; at < SESSION_ANSWERS; at += 1_024) await this.#ask(all.slice(at, at + 1_024));
+    await this.#ask(all.slice(-4));
+    await this.#ask([create(SESSION_ANSWERS + 3, 2), ...all.slice(-4)]);
   }
 
   expectModelState(): void {
@@ -181,9 +250,24 @@ class Replicas {
 
   async #ask(requests: readonly ClaimRequest[], bytes?: Uint8Array): Promise<void> {
     const outcome = await this.apply({ type: "claim-blocks", ...this.#under, requests }, bytes);
-    expect(outcome.type === "claimed" && outcome.answers.map(asModelAnswer)).toEqual(
-      requests.map((each) => this.model.answer(each)),
-    );
+    const answers = requests.map((each) => this.model.answer(each));
+    expect(outcome.type === "claimed" && outcome.answers.map(asModelAnswer)).toEqual(answers);
+    if (requests.length > 20) return;
+    const refusals = answers.filter((answer) => !/^\d/.test(answer));
+    for (const [at, request] of requests.entries()) {
+      const answer = answers[at] ?? "";
+      const before = this.#sent.get(request);
+      const isRefused = refusals.includes(answer);
+      this.#sent.set(request, before ?? (isRefused ? answer : undefined));
+      const subject = `a ${request.type}`;
+      if (answer.endsWith("again")) {
+        for (const reason of refusals) reached.note(`${subject} is repeated next to ${reason}`);
+      } else if (!isRefused) {
+        reached.note(`${subject} is granted after ${before}`);
+      } else if (answer === before && this.model.limits === DEFAULT_LIMITS) {
+        reached.note(`${subject} repeats ${answer} after a raise`);
+      }
+    }
   }
 
   #continueFromSnapshot(): void {
@@ -194,9 +278,9 @@ class Replicas {
   }
 }
 
-function asModelAnswer(answer: ClaimAnswer): string {
+function asModelAnswer(answer: ClaimAnswer | GroupOutcome): string {
   if (answer.type !== "granted") return answer.refusal.reason;
-  return `${answer.starts}${answer.isRepeated ? " again" : ""}`;
+  return `${answer.starts}${"isRepeated" in answer && answer.isRepeated ? " again" : ""}`;
 }
 
 function linesOf(
@@ -226,23 +310,74 @@ function linesOfView(view: OracleView | undefined): string {
   );
 }
 
+async function runCase(
+  limits: OracleLimits,
+  steps: readonly Step[],
+  finish?: (replicas: Replicas) => Promise<void>,
+): Promise<void> {
+  const replicas = new Replicas(limits);
+  await replicas.open();
+  try {
+    for (const [key, first] of Object.entries(FIRST)) {
+      await replicas.apply({ type: "sequence-init", key, first });
+      replicas.model.next.set(key, first);
+    }
+    for (const each of steps) await replicas.take(each);
+    await finish?.(replicas);
+    await replicas.take({ act: "reopen" });
+    replicas.expectModelState();
+  } finally {
+    await replicas.close();
+  }
+}
+
+const OPEN = { act: "open" } as const;
+
 property(
   "claims and sessions are answered and stored as in a naive model",
-  fc.property(settings, fc.array(step, { maxLength: 40, size: "max" }), async (settings, steps) => {
-    const replicas = new Replicas();
-    await replicas.open();
-    try {
-      for (const [key, first] of Object.entries(FIRST)) {
-        await replicas.apply({ type: "sequence-init", key, first });
-        replicas.model.next.set(key, first);
-      }
-      for (const each of [{ settings }, { act: "open" }, ...steps, { act: "reopen" }] as const) {
-        await replicas.take(each);
-      }
-      replicas.expectModelState();
-    } finally {
-      await replicas.close();
-    }
-  }),
+  fc.property(
+    fc.oneof(fc.constant(DEFAULT_LIMITS), limits),
+    settings,
+    fc.array(step, { maxLength: 40, size: "max" }),
+    (limits, settings, steps) => runCase(limits, [{ settings }, OPEN, ...steps]),
+  ),
   { runs: 60 },
+);
+
+/** Requests that only a limit refuses. */
+const valid = fc.uniqueArray(
+  block.filter(({ count }) => count > 0),
+  { minLength: 1, maxLength: 2, selector: ({ key }) => key },
+);
+const validRequest = fc.oneof(
+  fc.record({ blocks: valid, name: fc.nat(20).map(String), ageMs: fc.constant(0) }),
+  fc.record({
+    blocks: valid,
+    id: fc.constant(1),
+    serial: fc.integer({ min: 1, max: 40 }),
+    done: fc.constant(0),
+  }),
+);
+const validRequests = fc.record({ requests: fc.array(validRequest, { minLength: 8 }) });
+const underLimits = fc
+  .tuple(settings, validRequests, fc.oneof(plain, retries), validRequests, retries)
+  .map(([settings, ...steps]): Step[] => [{ settings }, OPEN, OPEN, ...steps]);
+const ROOMY = { maxClaims: 1e6, retentionMs: 0, maxSessions: 3 } as const;
+
+property(
+  "a limit leaves no trace of a refused request, and keeps no retry from its result",
+  fc.property(
+    fc.noBias(fc.tuple(limits, underLimits, retries, retries)),
+    ([low, steps, ...later]) =>
+      runCase(low, [...steps, { raise: DEFAULT_LIMITS }, later[0], { settings: ROOMY }, later[1]]),
+  ),
+  { runs: 300, quickRuns: 150, coreRuns: 15, afterRuns: reached.require(150, MARKS) },
+);
+
+property(
+  "a session that is full of answers repeats them, and refuses only new requests",
+  fc.property(fc.noBias(fc.tuple(limits, underLimits)), ([low, steps]) =>
+    runCase(low, steps, (replicas) => replicas.fillSession()),
+  ),
+  { runs: 4, coreRuns: 1, afterRuns: reached.require(1, FULL_SESSION_MARKS) },
 );

@@ -5,8 +5,11 @@
 import type { SequenceGroup } from "../../../src/oracle/rules/blocks.ts";
 import type { ClaimSettings } from "../../../src/oracle/rules/claims/claim.ts";
 import type { ClaimRequest } from "../../../src/oracle/rules/claims/commands.ts";
+import type { OracleLimits } from "../../../src/oracle/rules/limits.ts";
 
 const HOUR_MS = 3_600_000;
+/** The unacknowledged answers that one session may have. */
+export const SESSION_ANSWERS = 8_192;
 
 /** The first values, with "again" if they were granted before; or the reason of a refusal. */
 export type ModelAnswer = string;
@@ -33,6 +36,11 @@ export class ClaimModel {
   #settings: ClaimSettings = { maxClaims: 0, retentionMs: 0, maxSessions: 0 };
   #retentionSinceMs = 0;
   #lastSession = 0;
+  limits: OracleLimits;
+
+  constructor(limits: OracleLimits) {
+    this.limits = limits;
+  }
 
   configure(settings: ClaimSettings): void {
     if (this.#settings.retentionMs === 0 && settings.retentionMs > 0) {
@@ -41,13 +49,20 @@ export class ClaimModel {
     this.#settings = settings;
   }
 
-  open(): void {
-    if (this.sessions.size >= this.#settings.maxSessions) return;
+  /** Returns the new session's ID, unless there is no room. */
+  open(): number | undefined {
+    if (this.sessions.size >= this.#settings.maxSessions) return undefined;
     this.sessions.set(++this.#lastSession, { done: 0, usedAtMs: this.clock, answers: new Map() });
+    return this.#lastSession;
   }
 
   answer(request: ClaimRequest): ModelAnswer {
     return request.type === "claim" ? this.#answerClaim(request) : this.#answerSession(request);
+  }
+
+  /** Answers a request that has neither a claim nor a session. */
+  answerPlain(blocks: SequenceGroup): ModelAnswer {
+    return this.#findFlaw(blocks) ?? this.#findLimit(blocks) ?? `${this.#take(blocks)}`;
   }
 
   /** Drops the claims and sessions that have expired. */
@@ -65,9 +80,9 @@ export class ClaimModel {
 
   #answerClaim({ blocks, name, sinceMs }: Extract<ClaimRequest, { type: "claim" }>): ModelAnswer {
     if (name === "" || Buffer.byteLength(name) > 256) return "invalid-claim";
-    const flaw = flawOf(blocks);
-    if (flaw !== undefined) return flaw;
     const known = blocks.map(({ key }) => this.claims.get(`${key}\n${name}`));
+    const flaw = this.#findFlaw(blocks);
+    if (flaw !== undefined) return flaw;
     if (blocks.every(({ count }, at) => known[at]?.count === count)) {
       return `${known.map((claim) => claim?.first)} again`;
     }
@@ -80,9 +95,10 @@ export class ClaimModel {
     if (needsDate && sinceMs === undefined) return "claim-undated";
     if (needsDate && (sinceMs ?? 0) <= this.forgottenMs) return "claim-too-old";
     if (this.claims.size + blocks.length > maxClaims) return "claim-limit";
+    const limit = this.#findLimit(blocks);
+    if (limit !== undefined) return limit;
 
     const starts = this.#take(blocks);
-    if (starts === undefined) return "sequence-overflow";
     for (const [at, { key, count }] of blocks.entries()) {
       const first = starts[at] ?? -1n;
       this.claims.set(`${key}\n${name}`, { key, name, first, count, atMs: this.clock, sinceMs });
@@ -96,26 +112,42 @@ export class ClaimModel {
     if (serial <= session.done) return "serial-done";
     const known = session.answers.get(serial);
     if (known !== undefined) return /^\d/.test(known) ? `${known} again` : known;
+    const acknowledged = done > session.done ? [...session.answers.keys()] : [];
+    const dropped = acknowledged.filter((earlier) => earlier <= done);
+    if (session.answers.size - dropped.length >= SESSION_ANSWERS) return "answer-limit";
     session.done = Math.max(session.done, done);
     session.usedAtMs = this.clock;
-    for (const earlier of session.answers.keys()) {
-      if (earlier <= session.done) session.answers.delete(earlier);
-    }
-    const answer = flawOf(blocks) ?? `${this.#take(blocks) ?? "sequence-overflow"}`;
+    for (const earlier of dropped) session.answers.delete(earlier);
+    const answer = this.answerPlain(blocks);
     session.answers.set(serial, answer);
     return answer;
   }
 
-  #take(blocks: SequenceGroup): bigint[] | undefined {
-    const starts = blocks.map(({ key }) => this.next.get(key) ?? 0n);
-    const ends = blocks.map(({ count }, at) => (starts[at] ?? 0n) + BigInt(count));
-    if (ends.some((end) => end >= 2n ** 64n)) return undefined;
-    for (const [at, { key }] of blocks.entries()) this.next.set(key, ends[at] ?? 0n);
-    return starts;
+  #take(blocks: SequenceGroup): bigint[] {
+    return blocks.map(({ key, count }) => {
+      const start = this.next.get(key) ?? 0n;
+      this.next.set(key, start + BigInt(count));
+      return start;
+    });
   }
-}
 
-function flawOf(blocks: SequenceGroup): string | undefined {
-  if (new Set(blocks.map(({ key }) => key)).size < blocks.length) return "duplicate-key";
-  return blocks.some(({ count }) => count === 0) ? "invalid-count" : undefined;
+  #findLimit(blocks: SequenceGroup): string | undefined {
+    const ends = blocks.map(({ key, count }) => (this.next.get(key) ?? 0n) + BigInt(count));
+    if (ends.some((end) => end >= 2n ** 64n)) return "sequence-overflow";
+    const created = blocks.filter(({ key }) => !this.next.has(key));
+    return this.next.size + created.length > this.limits.maxKeys ? "key-limit" : undefined;
+  }
+
+  #findFlaw(blocks: SequenceGroup): string | undefined {
+    const { maxBatchKeys, maxCount, maxKeyBytes } = this.limits;
+    const isLong = (key: string) => Buffer.byteLength(key) > maxKeyBytes;
+    if (blocks.length > maxBatchKeys) return "too-many-keys";
+    const twice = blocks.find(({ key }, at) => blocks.findIndex((each) => each.key === key) < at);
+    if (twice !== undefined) return isLong(twice.key) ? "invalid-key" : "duplicate-key";
+    for (const { key, count } of blocks) {
+      if (count < 1 || count > maxCount) return "invalid-count";
+      if (key === "" || isLong(key)) return "invalid-key";
+    }
+    return undefined;
+  }
 }

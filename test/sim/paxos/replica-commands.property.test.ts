@@ -9,23 +9,23 @@
  * believes with its evidence. The faults then end, and the cluster must converge and answer every
  * request. Set `TRACE_LINES=500` to see more events of a failure.
  *
- * The second property has the same steps and checks, but its cases consist mostly of leaders whose
- * entries reach only a minority.
+ * The other properties have the same steps and checks. The cases of the second consist mostly of
+ * leaders whose entries reach only a minority, and those of the third of leaders that return to
+ * compacted logs with open proposals.
  *
  * A case is an array instead of `fc.commands`, because every step is valid in every state, and an
  * array replays from its path alone. When a bug survives, add the missing condition or rule to
  * `replica-commands/`, instead of that bug's schedule.
  *
  * The cases have no transport, storage engine or forming, so they do not cover duplicate processes
- * (I2). They do not reach a staged entry that contradicts another promiser's fact (P6), or a sync
- * that arrives while a deposed leader downloads a snapshot from before its open proposals (D4).
+ * (I2). They do not reach a staged entry that contradicts another promiser's fact (P6).
  */
 import * as fc from "fast-check";
 import { property } from "../../support/property.ts";
 import { Reached } from "../../support/reached.ts";
-import { anyCase, anySuccessionCase, runCase } from "./replica-commands/cases.ts";
+import { anyAbsenceCase, anyCase, anySuccessionCase, runCase } from "./replica-commands/cases.ts";
 import { Coverage } from "./replica-commands/coverage.ts";
-import { CLUSTER_MARKS } from "./replica-commands/rules/watched.ts";
+import { ABORTED_THEN_DECIDED, LOST_TRACK } from "./replica-commands/rules/watched.ts";
 
 const coverage = new Coverage();
 
@@ -54,6 +54,22 @@ property(
     runs: 250,
     quickRuns: SUCCESSION_RUNS,
     coreRuns: 5,
-    afterRuns: reached.require(SUCCESSION_RUNS, CLUSTER_MARKS),
+    afterRuns: reached.require(SUCCESSION_RUNS, [ABORTED_THEN_DECIDED]),
+  },
+);
+
+const ABSENCE_RUNS = 100;
+const inAbsences = new Reached();
+
+property(
+  "a proposal that any node applies is never refused, however its node loses track of it",
+  fc.property(anyAbsenceCase, (drawn) => {
+    for (const mark of runCase(drawn)) inAbsences.note(mark);
+  }),
+  {
+    runs: 250,
+    quickRuns: ABSENCE_RUNS,
+    coreRuns: 5,
+    afterRuns: inAbsences.require(ABSENCE_RUNS, Object.values(LOST_TRACK)),
   },
 );

@@ -5,6 +5,7 @@
 import * as fc from "fast-check";
 import { messageOf } from "../../../../src/lib/base/errors.ts";
 import { describe } from "../../../support/paxos/paxos-text.ts";
+import { anyAbsence } from "./absence.ts";
 import { ACTS, type Act, type Family } from "./acts.ts";
 import {
   anyChurn,
@@ -52,6 +53,7 @@ type Members = Setup["members"];
 
 const STEPS_MAX = 24;
 const SUCCESSION_STEPS_MAX = 12;
+const ABSENCE_STEPS_MAX = 6;
 const FIVE_VOTERS: Members = { voters: 5, learners: 0, joiners: 0 };
 
 /** Each of these makes a node unable to lead. */
@@ -139,15 +141,35 @@ export const anySuccessionCase = anyCaseOf(fc.constant(FIVE_VOTERS), (families, 
   return fc.array(step, { maxLength: SUCCESSION_STEPS_MAX, size: "max" });
 });
 
+/**
+ * Short cases in which leaders return from an absence, among any other steps. Several limits keep a
+ * leader from having a long backlog, so most of these cases have none.
+ */
+export const anyAbsenceCase = anyCaseOf(
+  anyMembers.filter(({ voters }) => voters >= 3),
+  (families, members) => {
+    const step = fc.oneof(
+      { weight: 4, arbitrary: anyAbsence(anyTwistOf(anyActOf(families))) },
+      { weight: 1, arbitrary: anyStepOf(families, members) },
+    );
+    return fc.array(step, { maxLength: ABSENCE_STEPS_MAX, size: "max" });
+  },
+  (members) =>
+    fc
+      .tuple(anySetupOf(members), fc.nat(3))
+      .map(([setup, draw]) => (draw < 3 ? { ...setup, limits: [] } : setup)),
+);
+
 function anyCaseOf(
   members: fc.Arbitrary<Members>,
   anyStepsOf: (families: readonly Family[], members: Members) => fc.Arbitrary<Step[]>,
+  anySetups = anySetupOf,
 ): fc.Arbitrary<Case> {
   return fc.noBias(
     fc
       .noShrink(fc.tuple(anyFamilies, members))
       .chain(([families, members]) =>
-        fc.record({ steps: anyStepsOf(families, members), setup: anySetupOf(members) }),
+        fc.record({ steps: anyStepsOf(families, members), setup: anySetups(members) }),
       )
       .map((drawn) => ({ ...drawn, [fc.toStringMethod]: () => describeCase(drawn) })),
   );

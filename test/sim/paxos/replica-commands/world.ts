@@ -49,6 +49,8 @@ export class World {
   readonly #due: (() => void)[] = [];
   /** The inputs of the current turn, and the promise and configuration before it. */
   #step: { inputs: readonly Input[]; promised?: unknown; configuration?: unknown } = { inputs: [] };
+  /** Takes the place of the habit `eager-snapshots`. */
+  #wantsSnapshot: ((node: ClusterNode) => boolean) | undefined;
   #hops = 0;
   /** By node, the first hop in which its disk may finish a write. */
   readonly #writesFrom: number[] = [];
@@ -154,6 +156,18 @@ export class World {
     return isDone();
   }
 
+  /**
+   * Runs `work` while `nodes` take snapshots up to the slot `last`, and no later ones. Each of their
+   * turns applies one entry, so that a snapshot can end among entries that were decided together.
+   */
+  takeSnapshotsThrough(last: number, nodes: readonly ClusterNode[], work: () => void): void {
+    for (const node of nodes) node.late = true;
+    this.#wantsSnapshot = (node) => nodes.includes(node) && (node.turn?.appliedThrough ?? 0) < last;
+    work();
+    this.#wantsSnapshot = undefined;
+    for (const node of nodes) node.late = this.habits.has("interrupted-applying");
+  }
+
   deliver(waiting: Waiting): void {
     const node = this.find(waiting.to);
     // A separate turn for each heartbeat would be most of a case's cost.
@@ -217,11 +231,19 @@ export class World {
   #runJobs(node: ClusterNode, queue: "logReads" | "snapshots"): boolean {
     if (!this.#hasJobs(node, queue)) return false;
     let left = this.habits.has("slow-jobs") ? this.dice.below(3) : Infinity;
+    if (this.#wantsSnapshot !== undefined) left = this.#storeDecided(node) ? 1 : 0;
     for (; left > 0 && this.#hasJobs(node, queue); left--) {
       node.jobs?.[queue].shift()?.();
       this.#runDue();
     }
     return true;
+  }
+
+  /** A snapshot counts only once the disk shows its entries as decided, which takes a tick. */
+  #storeDecided(node: ClusterNode): boolean {
+    if (node.disk.image.decidedThrough >= (node.turn?.appliedThrough ?? 0)) return true;
+    if (node.writing === undefined) this.cluster.tick(node);
+    return false;
   }
 
   #hasJobs({ turn, jobs }: ClusterNode, queue: "logReads" | "snapshots"): boolean {
@@ -256,7 +278,7 @@ export class World {
     this.trace.onTurned(actions);
     this.checker.onTurn(node, actions, before.inputs);
     if (node.turn === undefined || actions.fence !== undefined || this.wrongDisks.has(node)) return;
-    if (this.habits.has("eager-snapshots")) node.turn.wantSnapshot();
+    if (this.#wantsSnapshot?.(node) ?? this.habits.has("eager-snapshots")) node.turn.wantSnapshot();
     if (actions.leadership?.role === "leader") {
       this.callers.onLeadership(node, actions.leadership.epoch);
     }

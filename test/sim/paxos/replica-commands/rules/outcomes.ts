@@ -1,7 +1,7 @@
 /** D4 and Q2: what a process tells its callers. The payload of a proposal is its request number. */
 import type { Leadership } from "../../../../../src/log.ts";
 import { epochOf, sameBallot } from "../../../../../src/paxos/core/model/ballot.ts";
-import type { Settled } from "../../../../../src/paxos/turn/actions.ts";
+import type { Actions, Settled } from "../../../../../src/paxos/turn/actions.ts";
 import {
   ancestorAt,
   hasEntry,
@@ -9,6 +9,7 @@ import {
 } from "../../../../../src/testing/cluster/safety/log.ts";
 import {
   ABORTED_THEN_DECIDED,
+  LOST_TRACK,
   must,
   type Rules,
   type TurnRecord,
@@ -16,6 +17,7 @@ import {
 } from "./watched.ts";
 
 const DECODER = new TextDecoder();
+const WAYS: Record<string, keyof typeof LOST_TRACK> = { snapshot: "covered", aborted: "aborted" };
 
 export class OutcomeRules implements Rules {
   readonly #watched: Watched;
@@ -31,6 +33,7 @@ export class OutcomeRules implements Rules {
   onTurn({ actions }: TurnRecord): void {
     const { settled, answered, changes = [], transfers = [], leadership } = actions;
     this.#checkAppended();
+    this.#markLostTrack(actions);
     for (const each of settled) this.#checkSettled(each);
     for (const { id } of answered) this.#end(id);
     for (const { id } of changes) this.#end(id);
@@ -43,6 +46,7 @@ export class OutcomeRules implements Rules {
 
   /** Checks the outcomes with which a process that stops ends its open proposals. */
   onStop(settled: readonly Settled[]): void {
+    this.#markLostTrack({ settled });
     for (const each of settled) this.#checkSettled(each);
     for (const { input } of this.#watched.requests.values()) {
       must(input.type !== "propose", "a process that stops ends all its proposals (D4)");
@@ -100,6 +104,28 @@ export class OutcomeRules implements Rules {
     const { history } = this.#watched;
     const through = Math.min(entry.slot, history.decidedThrough);
     return ancestorAt(entry, through) !== ancestorAt(history.log, through);
+  }
+
+  /** Notes what has happened to the open proposals of an earlier leadership. */
+  #markLostTrack({ settled, installed }: Pick<Actions, "settled"> & Partial<Actions>): void {
+    const { requests, state, cluster, before } = this.#watched;
+    const { version } = state.configuration;
+    const mark = (way: keyof typeof LOST_TRACK) => cluster.marks.add(LOST_TRACK[way]);
+    for (const [id, arrival] of requests) {
+      const entry = this.#appended.get(id);
+      if (entry === undefined || sameBallot(entry.origin, cluster.chosen.tip.origin)) continue;
+      const isAfterSnapshot = installed !== undefined && entry.slot > installed.slot;
+      if (cluster.chosen.at(entry.slot) !== entry) {
+        if (isAfterSnapshot) mark("replaced");
+        continue;
+      }
+      if (isAfterSnapshot && !sameBallot(state.promised, entry.origin)) mark("inside");
+      if (state.log.compactedThrough > before.image.compactedThrough) mark("compacted");
+      if (version > arrival.version) mark("members");
+      const outcome = settled.find((each) => each.id === id)?.outcome;
+      if (outcome?.type === "applied") mark("leader");
+      if (outcome?.type === "unknown") mark(WAYS[outcome.reason] ?? "stopped");
+    }
   }
 
   /** An abort takes effect between two turns, so the log before this turn is the one that counts. */

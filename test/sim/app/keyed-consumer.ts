@@ -21,10 +21,10 @@ import { parseCursor } from "../../../src/machine/feed.ts";
 import type { TestCluster } from "../../../src/testing/index.ts";
 import type { Reached } from "../../support/reached.ts";
 
+const SMALL_FEED_BYTES = 1_500;
 const state = { orders: table<number, number>() };
 const options = {
   state,
-  feed: {},
   commands: {
     order: ({ orders }: State<typeof state>, customer: number) => {
       orders.set(orders.size + 1, customer);
@@ -33,12 +33,16 @@ const options = {
     count: ({ orders }: State<typeof state>) => orders.size,
   },
 };
-const previous = defineMachine(options);
-export const SHOPS = {
-  1: { shop: previous },
-  2: { shop: defineMachine({ ...options, version: 2, previous, migrate: () => undefined }) },
-};
-type Shop = (typeof SHOPS)[1];
+/** A small feed has room for about ten orders. */
+export function createShops(hasSmallFeed: boolean) {
+  const sized = { ...options, feed: hasSmallFeed ? { retentionBytes: SMALL_FEED_BYTES } : {} };
+  const previous = defineMachine(sized);
+  return {
+    1: { shop: previous },
+    2: { shop: defineMachine({ ...sized, version: 2, previous, migrate: () => undefined }) },
+  };
+}
+type Shop = ReturnType<typeof createShops>[1];
 
 export const KEYED_MARKS = [
   "all places are taken",
@@ -47,12 +51,16 @@ export const KEYED_MARKS = [
   "a finished change is repeated by the next node",
   "a retry of orderBy",
   "a rebuild after a migration",
+  "a rebuild after the feed has overtaken the consumer",
+  "a handover while the feed has grown",
+  "a handover while several changes run",
 ];
 
 export interface Draw {
   readonly concurrency: number;
   readonly customers: number;
   readonly rebuilds: boolean;
+  readonly hasSmallFeed: boolean;
 }
 
 export class KeyedConsumer {
@@ -95,7 +103,10 @@ export class KeyedConsumer {
       orderBy: (change) => this.#findKey(change),
       from: "start",
       ...(this.#draw.rebuilds
-        ? { rebuild: (scan, { signal }) => this.#rebuild(scan.entries("orders"), signal) }
+        ? {
+            rebuild: (scan, { signal }) =>
+              this.#rebuild(scan.entries("orders"), node.status().machines[0]?.version, signal),
+          }
         : { migrations: "skip" }),
     });
     this.#consumers.set(id, { node, consumer });
@@ -103,6 +114,12 @@ export class KeyedConsumer {
 
   /** Closes the consumer on a node that keeps running, and starts it again. */
   async handOver(id: number): Promise<void> {
+    const { machine } = this.#cluster.node(id).parts.application.machines.get("shop") ?? {};
+    const retentionBytes = machine?.state.catalog.feed?.retentionBytes ?? 0;
+    if (this.#draw.hasSmallFeed && retentionBytes > SMALL_FEED_BYTES) {
+      this.#reached.note("a handover while the feed has grown");
+    }
+    if (this.#running.size > 1) this.#reached.note("a handover while several changes run");
     await this.#consumers.get(id)?.consumer.close();
     this.#consumers.delete(id);
     await this.pass(1_000);
@@ -264,15 +281,21 @@ export class KeyedConsumer {
     this.#begun.push({ order, unfinished: earlier.filter((each) => !this.#finished.has(each)) });
   }
 
-  async #rebuild(orders: AsyncIterable<readonly [number, number]>, signal: AbortSignal) {
+  async #rebuild(
+    orders: AsyncIterable<readonly [number, number]>,
+    version: unknown,
+    signal: AbortSignal,
+  ) {
     if ([...this.#running].some((attempt) => attempt.signal === signal)) {
       this.#violations.push("a rebuild overlaps a handler");
     }
     const pending = [...this.#orders.keys()].filter((order) => !this.#finished.has(order));
-    if (this.#rebuilds++ === 0 && pending.length > 0) {
+    // A small feed can drop changes, which only the rebuild then covers.
+    if (this.#rebuilds++ === 0 && pending.length > 0 && !this.#draw.hasSmallFeed) {
       this.#violations.push(`a rebuild overtakes the orders ${pending}`);
     }
-    this.#reached.note("a rebuild after a migration");
+    const cause = version === 2 ? "a migration" : "the feed has overtaken the consumer";
+    this.#reached.note(`a rebuild after ${cause}`);
     for await (const [order] of orders) this.#finished.add(order);
   }
 }

@@ -26,6 +26,8 @@ export interface AroundPoint {
 const SINCE = { skip: 0, leaseTtlCeiling: 1_000, windowAhead: 400 };
 
 export class Restores {
+  /** Runs before each flush of an archive. */
+  delayFlush: (() => Promise<void> | undefined) | undefined;
   readonly #source: Source;
   readonly #volumes = new Map<number, Volume>();
   #archivers: readonly number[];
@@ -41,7 +43,9 @@ export class Restores {
     if (!this.#archivers.includes(id)) return { disk: new FaultyDisk() };
     const volume = this.#volumes.get(id) ?? new Volume();
     this.#volumes.set(id, volume);
-    return { disk: volume.mount(onEnd), options: { directory: ARCHIVE, keepDays: 2 } };
+    const disk = volume.mount(onEnd);
+    volume.disk.before = ({ name }) => (name === "datasync" ? this.delayFlush?.() : undefined);
+    return { disk, options: { directory: ARCHIVE, keepDays: 2 } };
   };
 
   /** Leaves all nodes stopped, and node 1 with the data of the healthy member `id`. */

@@ -82,16 +82,25 @@ class Servers {
     return this.world.serving.acquireLease(request);
   }
 
+  acquireExclusive(ttlMs: number, name: string) {
+    const request = { holder: encodeUtf8(name), holderEpoch: BigInt(++this.#names), waitMs: 0 };
+    return this.world.serving.acquireExclusiveLease({ ...request, ttlMs: BigInt(ttlMs) });
+  }
+
   /** Makes concurrent acquisitions, and returns their answers and how long they took. */
   async burst(count: number, ttlMs: number) {
     const beganAt = this.now;
+    const answers = await this.waitFor(Array.from({ length: count }, () => this.acquire(ttlMs)));
+    return { answers, tookMs: this.now - beganAt };
+  }
+
+  async waitFor<T>(calls: readonly Promise<T>[]): Promise<T[]> {
     let isDone = false;
-    const answers = Promise.all(Array.from({ length: count }, () => this.acquire(ttlMs)));
-    void answers.finally(() => {
+    const answers = Promise.all(calls).finally(() => {
       isDone = true;
     });
     for (await settle(); !isDone; await settle()) await this.world.pass(5);
-    return { answers: await answers, tookMs: this.now - beganAt };
+    return answers;
   }
 
   backUp() {
@@ -108,7 +117,7 @@ class Servers {
   }
 }
 
-const limit = fc.constantFrom(0, 0, 0, 80, 150);
+const limit = fc.constantFrom(0, 0, 0, 80, 150, 150);
 const errorMs = fc.constantFrom(0, 0, 0, 0, 0, 0, HOUR_MS, -HOUR_MS);
 const step = fc.oneof(
   {
@@ -130,71 +139,113 @@ const step = fc.oneof(
   },
   fc.record({ type: fc.constant("pass"), ms: fc.constantFrom(10, 60, 300) }),
   fc.record({ type: fc.constant("backup") }),
+  // Rivals for one name queue behind a burst, and an earlier lease is renewed meanwhile.
+  {
+    weight: 2,
+    arbitrary: fc.record({ type: fc.constant("contention"), ttlMs: fc.constantFrom(60, 120, 120) }),
+  },
 );
 
 const reached = new Reached();
 
 property(
   "tokens and timestamps rise through restores, no lease ends early, and the lead is bounded",
-  fc.property(fc.noBias(fc.array(step, { minLength: 6, maxLength: 14 })), async (steps) => {
-    const servers = new Servers();
-    await servers.start(SMALL);
-    const reach = { leaseTtlCeiling: SMALL.leaseTtlCeilingMs, windowAhead: SMALL.windowAheadMs };
-    let backup = servers.backUp();
-    let limitMs = 0;
-    let lastToken = 0;
-    let lastTimestamp = 0n;
-    let hasBeenAhead = false;
-    let held: { id: number; untilMs: number }[] = [];
-    for (const each of steps) {
-      if (each.type === "burst") {
-        const { now: beganAt, leadMs } = servers;
-        const { answers, tookMs } = await servers.burst(each.count, each.ttlMs);
-        const tokens = answers.flatMap((answer) => (answer.ok ? answer.value.lease.id : []));
-        expect(new Set(tokens).size).toBe(tokens.length);
-        expect(Math.min(...tokens)).toBeGreaterThan(lastToken);
-        lastToken = Math.max(lastToken, ...tokens);
-        held.push(...tokens.map((id) => ({ id, untilMs: beganAt + each.ttlMs })));
-        expect(tookMs, "nobody waits for the clock").toBeLessThanOrEqual(1.1 * each.count + 5);
-        if (limitMs === 0) expect(answers.filter(({ ok }) => !ok)).toEqual([]);
-        if (limitMs > 0 && !hasBeenAhead) {
-          expect(servers.leadMs).toBeLessThanOrEqual(Math.max(limitMs, leadMs));
-        }
-        if (tookMs > 0) reached.note("a delay");
-        if (tokens.length < each.count) reached.note("a refusal");
-      } else if (each.type === "pass") {
-        await servers.world.pass(each.ms);
-      } else if (each.type === "backup") {
-        backup = servers.backUp();
-      } else {
-        if (each.type === "restore") {
-          if (servers.leadMs > 150) reached.note(hasBeenAhead ? "wrong clock" : "late restore");
-          servers.restore(backup, reach);
-          held = [];
-        }
-        limitMs = each.limit;
-        await servers.start({ ...SMALL, timestampLeadLimitMs: limitMs }, each);
-        hasBeenAhead ||= each.errorMs > 0;
-        // After a wrong clock, a restore can allow only for the lead that its backup shows.
-        if (each.errorMs > 0 || (hasBeenAhead && each.type === "restore")) {
+  fc.property(
+    fc.noBias(fc.tuple(limit, fc.array(step, { minLength: 6, maxLength: 14 }))),
+    async ([firstLimitMs, steps]) => {
+      const servers = new Servers();
+      await servers.start({ ...SMALL, timestampLeadLimitMs: firstLimitMs });
+      const reach = { leaseTtlCeiling: SMALL.leaseTtlCeilingMs, windowAhead: SMALL.windowAheadMs };
+      let backup = servers.backUp();
+      let limitMs: number = firstLimitMs;
+      let lastToken = 0;
+      let lastTimestamp = 0n;
+      let hasBeenAhead = false;
+      let hasRestored = false;
+      let held: { id: number; untilMs: number }[] = [];
+      for (const each of steps) {
+        if (each.type === "burst") {
+          const { now: beganAt, leadMs } = servers;
+          const { answers, tookMs } = await servers.burst(each.count, each.ttlMs);
+          const tokens = answers.flatMap((answer) => (answer.ok ? answer.value.lease.id : []));
+          expect(new Set(tokens).size).toBe(tokens.length);
+          expect(Math.min(...tokens)).toBeGreaterThan(lastToken);
+          lastToken = Math.max(lastToken, ...tokens);
+          held.push(...tokens.map((id) => ({ id, untilMs: beganAt + each.ttlMs })));
+          expect(tookMs, "nobody waits for the clock").toBeLessThanOrEqual(1.1 * each.count + 5);
+          if (limitMs === 0) expect(answers.filter(({ ok }) => !ok)).toEqual([]);
+          if (limitMs > 0 && !hasBeenAhead) {
+            expect(servers.leadMs).toBeLessThanOrEqual(Math.max(limitMs, leadMs));
+          }
+          if (tookMs > 0) reached.note("a delay");
+          if (tokens.length < each.count) reached.note("a refusal");
+        } else if (each.type === "contention") {
+          const earlier = await servers.waitFor([servers.acquire(60)]);
+          const { now: beganAt, leadMs } = servers;
+          const name = `rivals ${lastTimestamp}`;
+          const others = Array.from({ length: 50 }, () => servers.acquire(each.ttlMs));
+          const rivals = [1, 2, 3].map(() => servers.acquireExclusive(each.ttlMs, name));
+          const renewals = earlier.flatMap((answer) =>
+            answer.ok ? servers.world.serving.renewLease(BigInt(answer.value.lease.id)) : [],
+          );
+          const answers = await servers.waitFor([...others, ...rivals, ...renewals]);
+          const contended = await Promise.all(rivals);
+          const holders = contended.filter((answer) => answer.ok && answer.value.granted);
+          expect(holders.length, "delayed rivals do not overlap").toBeLessThanOrEqual(1);
+          if (limitMs === 0) expect(answers.filter(({ ok }) => !ok)).toEqual([]);
+          if (limitMs === 0 && !hasRestored) expect(holders).toHaveLength(1);
+          if (limitMs > 0 && !hasBeenAhead) {
+            expect(servers.leadMs).toBeLessThanOrEqual(Math.max(limitMs, leadMs));
+          }
+          const granted = [...earlier, ...(await Promise.all(others)), ...holders];
+          const tokens = granted.flatMap((answer) => (answer.ok ? answer.value.lease.id : []));
+          expect(Math.min(...tokens)).toBeGreaterThan(lastToken);
+          lastToken = Math.max(lastToken, ...tokens);
+          for (const answer of await Promise.all(renewals)) {
+            const { id = 0, ttlMs = 0 } = answer.ok ? answer.value.lease : {};
+            if (answer.ok) held.push({ id, untilMs: beganAt + ttlMs });
+            if (limitMs > 0) reached.note("a renewal under a limit");
+          }
+          if (holders.length > 0 && servers.now > beganAt) reached.note("delayed rivals");
+          if (contended.some(({ ok }) => !ok)) reached.note("a rival at the limit");
+        } else if (each.type === "pass") {
+          await servers.world.pass(each.ms);
+        } else if (each.type === "backup") {
           backup = servers.backUp();
+        } else {
+          if (each.type === "restore") {
+            if (servers.leadMs > 150) reached.note(hasBeenAhead ? "wrong clock" : "late restore");
+            servers.restore(backup, reach);
+            held = [];
+            hasRestored = true;
+          }
+          limitMs = each.limit;
+          await servers.start({ ...SMALL, timestampLeadLimitMs: limitMs }, each);
+          hasBeenAhead ||= each.errorMs > 0;
+          // After a wrong clock, a restore can allow only for the lead that its backup shows.
+          if (each.errorMs > 0 || (hasBeenAhead && each.type === "restore")) {
+            backup = servers.backUp();
+          }
         }
+        const timestamp = firstOf(value(await servers.world.serving.getTs(1)));
+        expect(timestamp).toBeGreaterThan(lastTimestamp);
+        lastTimestamp = timestamp;
+        for (const { id, untilMs } of held) {
+          if (servers.now < untilMs - 1) expect(servers.tables.lease(id)).toBeDefined();
+        }
+        const boundMs = SMALL.leaseTtlCeilingMs + SMALL.windowAheadMs;
+        if (!hasBeenAhead) expect(servers.leadMs).toBeLessThanOrEqual(boundMs + 5);
       }
-      const timestamp = firstOf(value(await servers.world.serving.getTs(1)));
-      expect(timestamp).toBeGreaterThan(lastTimestamp);
-      lastTimestamp = timestamp;
-      for (const { id, untilMs } of held) {
-        if (servers.now < untilMs - 1) expect(servers.tables.lease(id)).toBeDefined();
-      }
-      const boundMs = SMALL.leaseTtlCeilingMs + SMALL.windowAheadMs;
-      if (!hasBeenAhead) expect(servers.leadMs).toBeLessThanOrEqual(boundMs + 5);
-    }
-    servers.world.serving.stop();
-  }),
+      servers.world.serving.stop();
+    },
+  ),
   {
     runs: 100,
-    quickRuns: 20,
-    afterRuns: reached.require(100, ["a delay", "a refusal", "late restore", "wrong clock"]),
+    quickRuns: 100,
+    afterRuns: reached.require(100, [
+      ...["a delay", "a refusal", "late restore", "wrong clock"],
+      ...["delayed rivals", "a rival at the limit", "a renewal under a limit"],
+    ]),
   },
 );
 

@@ -2,6 +2,7 @@
 import * as fc from "fast-check";
 import { expect } from "vitest";
 import { type AppNode, defineMachine, table } from "../../../../src/app/index.ts";
+import { type LogFields, silentLogger } from "../../../../src/lib/base/logger.ts";
 import { createPrng } from "../../../../src/lib/base/prng.ts";
 import { restoreApplication } from "../../../../src/recovery/restore-application.ts";
 import { DIRECTORY } from "../../../../src/testing/failover/node.ts";
@@ -42,12 +43,14 @@ interface Disclosure {
 }
 
 const step = fc.record({
-  fault: fc.constantFrom("none", "slow", "slow", "fail", "kill", "partition", "migration"),
+  fault: fc.constantFrom("none", "slow", "fail", "fail", "kill", "partition", "migration"),
   id: fc.constantFrom(...IDS),
   calls: fc.array(fc.tuple(fc.constantFrom(...IDS), fc.constantFrom(...KEYS), fc.nat(300)), {
     minLength: 4,
     maxLength: 16,
   }),
+  /** Further calls of each machine, which arrive together and overrun its feed. */
+  burst: fc.constantFrom(0, 20, 20),
   afterMs: fc.constantFrom(50, 150, 300, 400, 2_000, 12_000),
 });
 
@@ -56,6 +59,8 @@ const MARKS = {
   failed: "a wait fails",
   sent: "a consumer has sent a change",
   rebuilt: "a consumer has sent a scan",
+  slow: "a slow archive has no gap, although a burst has overrun the feed",
+  failing: "callers wait for a failing disk, while a burst overruns the feed",
 };
 const reached = new Reached();
 
@@ -63,16 +68,27 @@ property(
   "after a power loss, a node's archive has all that the node disclosed after waiting for it",
   fc.property(
     fc.noBias(fc.nat()),
-    fc.noBias(fc.array(step, { minLength: 1, maxLength: 6 })),
-    fc.noBias(fc.record({ concurrency: fc.constantFrom(1, 8), cutAfterMs: fc.nat(350) })),
-    async (seed, steps, { concurrency, cutAfterMs }) => {
+    fc.noBias(fc.array(step, { minLength: 2, maxLength: 5 })),
+    fc.noBias(
+      fc.record({
+        concurrency: fc.constantFrom(1, 8),
+        cutAfterMs: fc.nat(350),
+        isOnlySlow: fc.constantFrom(false, false, true),
+      }),
+    ),
+    async (seed, steps, { concurrency, cutAfterMs, isOnlySlow }) => {
       const prng = createPrng(seed);
       const volumes = new Map(IDS.map((id) => [id, new Volume()]));
       const volumeOf = (id: number) => volumes.get(id) ?? expect.fail(`no volume ${id}`);
+      const gaps: unknown[] = [];
+      const note = (fields: LogFields, message: string) => {
+        if (/^archive/.test(`${fields["event"]}`)) gaps.push(message);
+      };
       await using cluster = await TestCluster.start({
         machines: first,
         core: { ...CORE, snapshotEntries: 25 },
         seed,
+        logger: { ...silentLogger, warn: note, error: note },
         archive: (id, onEnd) => ({
           disk: volumeOf(id).mount(onEnd),
           options: { directory: ARCHIVE },
@@ -118,7 +134,7 @@ property(
             ? { key, number: (await node.oracle.getSeq(key, 1)).start }
             : { key, number: await node.machines[key].issue(text), text };
         granted.push(result);
-        await node.archived({ deadlineMs: 3_000 }).catch((error) => {
+        await node.archived({ deadlineMs: prng.pick([300, 3_000, 3_000]) }).catch((error) => {
           if (error.code === "TSO_DEADLINE") reached.note(MARKS.failed);
           throw error;
         });
@@ -126,7 +142,10 @@ property(
       };
 
       for (const id of IDS) await subscribe(id);
-      for (const [at, { fault, id, calls, afterMs }] of steps.entries()) {
+      for (const id of IDS) await cluster.node(id).archived({ deadlineMs: 90_000 });
+      for (const [at, drawn] of steps.entries()) {
+        const { id, calls, afterMs } = drawn;
+        const { fault, burst } = isOnlySlow ? { fault: "slow", burst: 20 } : drawn;
         const { disk } = volumeOf(id);
         disk.before = undefined;
         if (fault === "slow") disk.before = () => cluster.pass(prng.pick([1, 5, 40]));
@@ -137,6 +156,10 @@ property(
         }
         if (fault === "partition") cluster.partition(id, 3_000);
         for (const args of calls) call(...args).catch(() => undefined);
+        for (let left = 2 * burst; left > 0; left--) {
+          call(id, left % 2 ? "a" : "b", 100 + 20 * (left % 5)).catch(() => undefined);
+          if (fault === "fail") reached.note(MARKS.failing);
+        }
         if (fault === "kill") {
           await cluster.pass(prng.below(300));
           cluster.kill(id);
@@ -151,10 +174,19 @@ property(
         await cluster.pass(at === steps.length - 1 ? cutAfterMs : afterMs);
       }
       // A node that waits must not be stopped by a healthy archive.
-      if (prng.chance(0.25)) {
+      if (isOnlySlow || prng.chance(0.25)) {
         for (const { disk } of volumes.values()) disk.before = undefined;
         await cluster.heal();
         for (const id of IDS) await cluster.node(id).archived({ deadlineMs: 90_000 });
+      }
+      for (const id of isOnlySlow ? IDS : []) {
+        const { ranges, problem } = cluster.node(id).status().archive ?? {};
+        expect([ranges?.length, problem, gaps], "a slow archive has no gap").toEqual([
+          1,
+          undefined,
+          [],
+        ]);
+        reached.note(MARKS.slow);
       }
 
       const survivors = IDS.map((id) =>

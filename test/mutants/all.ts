@@ -4,6 +4,7 @@ import { BACKLOG_MUTANTS } from "./backlogs.ts";
 import { CLAIM_RULE_MUTANTS } from "./claim-rules.ts";
 import { CLIENT_MUTANTS } from "./clients.ts";
 import { COMMAND_MUTANTS } from "./command.ts";
+import { CROSSING_MUTANTS } from "./crossings.ts";
 import { DEPLOY_MUTANTS } from "./deploy.ts";
 import { DISK_MUTANTS } from "./disk.ts";
 import { EMBEDDED_MUTANTS } from "./embedded.ts";
@@ -82,6 +83,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   clients: CLIENT_MUTANTS,
   "new-keys": NEW_KEY_MUTANTS,
   lanes: LANE_MUTANTS,
+  crossings: CROSSING_MUTANTS,
   leads: LEAD_MUTANTS,
   slips: SLIP_MUTANTS,
   options: OPTION_MUTANTS,

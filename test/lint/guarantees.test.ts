@@ -1,6 +1,5 @@
 import { existsSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { fillMutantsColumn, readRows } from "../../scripts/generators/mutant-counts/page.ts";
 import { selectMutants } from "../mutants/all.ts";
 import { GUARANTEES } from "../mutants/guarantees.ts";
 import { readFile } from "../support/manual.ts";
@@ -10,7 +9,7 @@ const root = new URL("../../", import.meta.url);
 const reference = readFile("docs/reference/guarantees.md");
 const guarantees = reference.match(/(?<=^### ).*/gm) ?? [];
 const page = readFile("docs/internals/guarantee-tests.md");
-const rows = readRows(page);
+const rows = (page.match(/^\| .*/gm) ?? []).slice(1).map((row) => row.slice(2, -2).split(" | "));
 const propertyFiles = listTestsThatImport("property.ts");
 
 const listFiles = (cell: string) => [...cell.matchAll(/`([^`]+)`/g)].map(([, file = ""]) => file);
@@ -25,24 +24,17 @@ describe("docs/internals/guarantee-tests.md", () => {
     expect(rows.map(([title]) => title)).toEqual(guarantees);
   });
 
-  test("lists the current mutants", () => {
-    expect(page, "run npm run generate").toBe(fillMutantsColumn(page));
-  });
-
   test("selects a mutant in each example of --only", () => {
     const filters = page.match(/(?<=--only ")[^"]+/g) ?? [];
     expect(filters).not.toEqual([]);
     for (const filter of filters) expect(selectMutants([filter]), filter).not.toEqual([]);
   });
 
-  test.each(rows)("%s", (title = "", _reason, properties = "", tests = "", mutants = "") => {
+  test.each(rows)("%s", (title = "", _reason, properties = "", tests = "") => {
     expect(properties, "the row names a property, or says why it has none").toMatch(/^`|^None: ./);
     for (const file of listFiles(properties)) expect(propertyFiles).toContain(file);
     const files = [...listFiles(properties), ...listFiles(tests)];
     expect(files.length, "the row lists its tests").toBeGreaterThan(0);
     for (const file of files) expect(existsSync(new URL(file, root)), file).toBe(true);
-    const counts = (mutants.match(/\d+/g) ?? []).map(Number);
-    const total = counts.reduce((sum, count) => sum + count, 0);
-    expect(selectMutants([title]), "--only selects the row's mutants").toHaveLength(total);
   });
 });

@@ -109,6 +109,6 @@ export function selectMutants(filters: readonly string[]): readonly Mutant[] {
 }
 
 /** Backticks in the title are optional, because a shell would interpret them. */
-export function breaksGuarantee({ breaks = [] }: Mutant, title: string): boolean {
+function breaksGuarantee({ breaks = [] }: Mutant, title: string): boolean {
   return breaks.some((key) => GUARANTEES[key].replaceAll("`", "") === title.replaceAll("`", ""));
 }

@@ -11,7 +11,7 @@ export interface Edit {
 /** A deliberate bug. If two rules guard against it, it has an edit for each of them. */
 export interface Mutant {
   readonly name: string;
-  /** The guarantees that it violates, if any. Run `npm run generate` after a change. */
+  /** The guarantees that it violates, if any. */
   readonly breaks?: readonly Guarantee[] | undefined;
   readonly edits: readonly [Edit, ...Edit[]];
   /**

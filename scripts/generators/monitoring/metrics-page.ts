@@ -1,3 +1,4 @@
+import { RUST_SERIES } from "../../../src/server/monitoring/metrics/rust-series.ts";
 import { METRICS } from "../../../src/server/monitoring/metrics/series.ts";
 import { ALERTS } from "./alerts.ts";
 
@@ -17,6 +18,14 @@ naming convention for counters.
 
 | Name and labels | Type | Description |
 |---|---|---|
+`;
+
+const RUST_METRICS = `
+### Metrics of Rust tsoracle
+
+A server also exports these series, so that the dashboards of Rust tsoracle keep working. Their
+\`# HELP\` lines in a scrape describe them. The latencies and the lead are in seconds.
+
 `;
 
 const NOTES = `
@@ -42,24 +51,32 @@ const ALERT_RULES = `
 ## Alerts
 
 Look an alert up by its name in [\`deploy/prometheus/rules.yml\`](../../deploy/prometheus/rules.yml),
-which has its query. Its annotation \`description\` says what is wrong and what to do, and is sent
-with the alert. A \`critical\` alert means that requests are failing, soon will, or may return wrong
-results. A \`warning\` can wait until working hours.
-
-| Alert | Severity | Fires after |
-|---|---|---|
+which has its query and its delay. Its annotation \`description\` says what is wrong and what to do,
+and is sent with the alert. A \`critical\` alert means that requests are failing, soon will, or may
+return wrong results. A \`warning\` can wait until working hours.
 `;
 
 export function metricsPage(): string {
   return [
     INTRODUCTION,
-    ...METRICS.map(({ name, type, labels = [], help }) =>
-      row(renderSeries(name, labels), type, help),
+    ...METRICS.filter((series) => !RUST_SERIES.includes(series)).map(
+      ({ name, type, labels = [], help }) => row(renderSeries(name, labels), type, help),
     ),
+    RUST_METRICS,
+    listNames(RUST_SERIES),
     NOTES,
     ALERT_RULES,
-    ...ALERTS.map(({ name, severity, for: duration }) => row(`\`${name}\``, severity, duration)),
+    ...["critical", "warning"].map((severity) => {
+      const alerts = ALERTS.filter((alert) => alert.severity === severity);
+      return `\nThese alerts have the severity \`${severity}\`:\n\n${listNames(alerts)}`;
+    }),
   ].join("");
+}
+
+/** Returns a paragraph with two names on each line. */
+function listNames(named: readonly { readonly name: string }[]): string {
+  const names = named.map(({ name }, at) => `${at % 2 ? " " : "\n"}\`${name}\``);
+  return `${names.join(",").trimStart()}\n`;
 }
 
 function renderSeries(name: string, labels: readonly string[]): string {

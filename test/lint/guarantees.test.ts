@@ -30,7 +30,7 @@ describe("docs/internals/guarantee-tests.md", () => {
     for (const filter of filters) expect(selectMutants([filter]), filter).not.toEqual([]);
   });
 
-  test.each(rows)("%s", (title = "", _reason, properties = "", tests = "") => {
+  test.each(rows)("%s", (_title, _reason, properties = "", tests = "") => {
     expect(properties, "the row names a property, or says why it has none").toMatch(/^`|^None: ./);
     for (const file of listFiles(properties)) expect(propertyFiles).toContain(file);
     const files = [...listFiles(properties), ...listFiles(tests)];

@@ -33,20 +33,16 @@ tsoracle serve file --config tsoracle.json
 
 Every option has a variable and a file key that are named in this way, unless its row says
 otherwise. A flag overrides the environment, which overrides the file. Options are read at startup.
-An unknown file key is an error. So is an unknown \`TSORACLE_\` variable for \`serve\` and \`cluster\`,
-even if it is empty, whereas other commands warn of it. A server ignores the variables of other
-\`tsoracle\` commands, those that Kubernetes sets for services, and those that only name the release,
-such as \`TSORACLE_VERSION\` or \`TSORACLE_IMAGE_TAG\`.
+For \`serve\` and \`cluster\`, an unknown \`TSORACLE_\` variable is an error.
 
 In the file and the environment, a switch is \`true\` or \`false\`, and a list is one string with
 commas. Durations are integers with a unit, such as \`250ms\` or \`30d\`. An address is
 \`HOST:PORT\`, with an IPv6 host in brackets, such as \`[::1]:50551\`.
 
-A key that appears twice in the file is an error. A repeated flag causes a warning, and its last
-value counts, so that a script can override its defaults.
+The last value of a repeated flag counts, so that a script can override its defaults.
 
-Save the configuration file, and every other text file that tsoracle reads, as UTF-8 or as UTF-16 with a byte
-order mark. A file in another encoding, such as Latin-1, is refused.
+Save the configuration file, and every other text file that tsoracle reads, as UTF-8 or as UTF-16
+with a byte order mark.
 
 The flags \`--state-dir\` and \`--data-dir\` are interchangeable, but their variables and file keys are
 not. \`serve file\`, and \`init\` without \`--cluster\`, read only \`TSORACLE_STATE_DIR\`. \`seq list\`
@@ -77,8 +73,7 @@ As an exception to the rule of [the first start](../getting-started/concepts.md#
 The server records which directories have served its addresses, in \`$XDG_STATE_HOME/tsoracle\` or
 else \`~/.local/state/tsoracle\`. That includes a named directory, in case its option is later
 forgotten. If another of them has sequences or is running, a server on the default directory exits,
-unless its own has sequences or comes from \`tsoracle init\`. The \`npm start\` of a tsoracle checkout
-is never refused.
+unless its own has sequences or comes from \`tsoracle init\`.
 
 The record has up to 64 entries, and forgets those without sequences first. It does not cover other
 users, other \`serve\` commands, or a user whose home directory is not writable.

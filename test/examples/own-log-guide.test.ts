@@ -21,6 +21,7 @@ import {
   expectEndsDespiteStalledRequest,
   expectEndsUnderTraffic,
 } from "../support/processes/stubborn-callers.ts";
+import { expectShownOutput } from "../support/shown-output.ts";
 import { AdapterCluster } from "../support/stream-adapter.ts";
 import { isMissing } from "../support/tools.ts";
 import { until } from "../support/until.ts";
@@ -116,8 +117,10 @@ test.skipIf(isMissing("postgres"))("no mistake in putting rows back repeats a nu
   // The lost log gave the orders b, c and d the numbers 2, 3 and 4.
   await loseLog();
 
-  await project.run(RECOVERY, ["first.backup", "4"]);
+  const report = await project.run(RECOVERY, ["first.backup", "4"]);
+  expectShownOutput("own-log-recovery", "node recover.mts", report);
   const tooLow = await putBack("a,1", "d,4", "b,1", "a,3", "b,2");
+  expectShownOutput("own-log-recovery", "node put-back.mts", tooLow.stdout);
   expect(tooLow).toMatchObject({ code: 1, stdout: "numbers without an invoice: 1\n" });
   expect(tooLow.stderr.match(/^\S+(?= failed)/gm)).toEqual(["d,4", "b,1", "a,3"]);
   expect(await putBack("c,")).toMatchObject({ code: 1, stdout: "" });

@@ -6,6 +6,7 @@ import { Books } from "../../support/processes/books.ts";
 import { readBlock, Shell } from "../../support/processes/manual-shell.ts";
 import { edit, readFragment, readSample } from "../../support/processes/sample-project.ts";
 import { Processes, type Running } from "../../support/processes/server-process.ts";
+import { expectShownOutput } from "../../support/shown-output.ts";
 import { isMissing } from "../../support/tools.ts";
 import { until } from "../../support/until.ts";
 import { AS_BILLING, IDS, Operator } from "./operator.ts";
@@ -51,15 +52,26 @@ test("the application survives restarts, a lost disk and the loss of its site", 
   await operator.stop(...IDS);
   project.write("next.csv", `key,next\ninvoices,${books.next}\n`);
   const restore = readBlock("application-recovery", "tsoracle import");
-  await shell.run(edit(restore, /\.\/data/, "node-1"));
+  const report = await shell.run(edit(restore, /\.\/data/, "node-1"));
+  expectShownOutput("application-recovery", "tsoracle import", report.replace("node-1", "./data"));
   await operator.start(1);
   await operator.waitFor("seq list", /^invoices/m);
-  await operator.returnToThree();
+  const members = await operator.returnToThree(readBlock("application-recovery", "promote 2"));
+  expectShownOutput("application-recovery", "tsoracle admin promote 2", members);
   await books.audit();
   expect(await project.command(`seq next credit-notes ${AS_BILLING}`)).toBe("93");
 
   const restoredMs = Date.now();
   for (const id of IDS) await waitForArchive(shell, id, restoredMs);
+
+  await operator.stop(...IDS);
+  await operator.loseDisks(2, 3);
+  project.write("next.csv", `key,next\ninvoices,${books.next + 10}\ncredit-notes,94\n`);
+  const recover = readBlock("application-recovery", "tsoracle recover");
+  const recovered = await operator.run(edit(recover, /\.\/data/, "node-1"));
+  for (const after of ["tsoracle recover", "Compare the report"]) {
+    expectShownOutput("application-recovery", after, recovered);
+  }
 });
 
 /** Starts the guide's program, with the options and the lines that its checklist adds. */

@@ -5,6 +5,7 @@ import { Books } from "../../support/processes/books.ts";
 import { readBlock, Shell } from "../../support/processes/manual-shell.ts";
 import { edit, readSample } from "../../support/processes/sample-project.ts";
 import { Processes, type Running } from "../../support/processes/server-process.ts";
+import { expectShownOutput } from "../../support/shown-output.ts";
 import { AS_BILLING, IDS, Operator } from "./operator.ts";
 
 const LIFE = { timeout: 300_000 };
@@ -25,7 +26,7 @@ test("the trial on one machine serves only callers with a token", async () => {
   expect(await shell.run(call, "tsoracle status", backup)).toMatch(/^(ok|degraded): node/m);
 });
 
-test("the secured cluster survives restarts, a lost disk and a restore", LIFE, async () => {
+test("the secured cluster survives restarts, lost disks and a restore", LIFE, async () => {
   const shell = new Shell(processes);
   const { project } = shell;
   await shell.createCredentials();
@@ -60,11 +61,41 @@ test("the secured cluster survives restarts, a lost disk and a restore", LIFE, a
   list(books.next);
   await restoreFirstNode(shell);
   await operator.start(1);
-  await operator.waitFor("seq list", /^invoices\/2027/m);
-  await operator.returnToThree();
+  expectShown("tsoracle seq list", await operator.waitFor("seq list", /^invoices\/2027/m));
+  const promotion = readBlock("recovery", "admin promote 2");
+  expect(promotion).toContain(readBlock("membership", "admin promote 2"));
+  expectShown("admin promote 2", await operator.returnToThree(promotion));
   await books.audit();
   expect(BigInt(await project.command("ts"))).toBeGreaterThan(timestamp);
+
+  await operator.stop(1);
+  await books.issueAfterBackup();
+  await operator.loseDisks(2, 3);
+  list(books.next);
+  await recoverFromQuorumLoss(operator);
+  await books.audit();
 });
+
+/** The page calls the sequence `invoices`. */
+function expectShown(after: string, output: string): void {
+  expectShownOutput("recovery", after, output.replaceAll("invoices/2027", "invoices"));
+}
+
+/** Returns a block of the recovery page for the test's own user, with node 1's directories. */
+function readRecovery(text: string): string {
+  return readBlock("recovery", text)
+    .replace(/runuser -u tsoracle -- |-o tsoracle -g tsoracle |\/srv\//g, "")
+    .replace("/var/lib/tsoracle", "node-1");
+}
+
+async function recoverFromQuorumLoss(operator: Operator): Promise<void> {
+  for (const command of ["tsoracle doctor", "tsoracle recover"]) {
+    expectShown(command, await operator.run(readRecovery(command)));
+  }
+  await operator.start(1);
+  const output = await operator.returnToThree(readRecovery("admin promote 4"));
+  for (const command of ["admin members", "admin promote 4"]) expectShown(command, output);
+}
 
 /** Writes production's configuration for one host, in which only addresses and paths differ. */
 async function configure(shell: Shell, id: number, file: string, omitted = /^$/): Promise<void> {
@@ -97,15 +128,14 @@ function rehearse(operator: Operator): Promise<string> {
   );
 }
 
-/** Follows "Restore a backup", and "Turn a single server into a cluster" through its step 4. */
+/** Follows "Restore a backup" through the move, which a single server's conversion shares. */
 async function restoreFirstNode(shell: Shell): Promise<void> {
-  const restore = readBlock("recovery", "< oracle.backup");
-  await shell.run(edit(restore, /runuser .* -- (.*) \/srv\//, "$1 "));
+  expectShown("< oracle.backup", await shell.run(readRecovery("< oracle.backup")));
   await configure(shell, 1, "first.json", /"join".*/);
-  const move = readBlock("membership", "--move-from");
-  const first = await shell.start(
-    `exec ${edit(move, /\/var\/lib\/tsoracle (\S+) \S+/, "node-1 $1 restored")}`,
-  );
+  const conversion = edit(readBlock("membership", "--move-from"), /single/, "restored");
+  expect(readBlock("recovery", "--move-from")).toContain(conversion);
+  const first = await shell.start(`exec ${readRecovery("--move-from")}`);
   await first.leading();
+  expectShown("--move-from", first.stderr);
   expect(await first.stop()).toMatchObject({ code: 0 });
 }

@@ -104,12 +104,16 @@ export class Operator {
     await books.audit();
   }
 
-  /** Lets the nodes 2 and 3 join a restored node 1, and promotes them. */
-  async returnToThree(): Promise<void> {
+  /**
+   * Lets the nodes 2 and 3 join a recovered node 1, and runs the block that promotes them.
+   * Returns the list of the learners, followed by the final status.
+   */
+  async returnToThree(promotion: string): Promise<string> {
     await this.start(2, 3);
     await this.waitFor("status", /^\w+: .* 3 of 3/);
-    await this.run(readBlock("membership", "admin promote 2"));
-    await this.waitUntilHealthy();
+    const learners = await this.waitFor("admin members", /(learner.*has the whole log.*){2}/s);
+    await this.run(promotion);
+    return learners + (await this.waitUntilHealthy());
   }
 
   /** Adds rights to the user `billing`. */

@@ -10,9 +10,11 @@ import { EtcdCluster } from "../../support/etcd/etcd-cluster.ts";
 import { expectUsageError, runInProcess } from "../../support/in-process.ts";
 import { backupOf } from "../../support/oracle/backup.ts";
 import { PostgresServer } from "../../support/postgres/postgres-server.ts";
+import { readBlock } from "../../support/processes/manual-shell.ts";
 import { reservePort } from "../../support/processes/ports.ts";
 import { type Ended, Processes, type Server } from "../../support/processes/server-process.ts";
 import { readScreen } from "../../support/restore-report.ts";
+import { expectShownOutput } from "../../support/shown-output.ts";
 import { isMissing } from "../../support/tools.ts";
 import { until } from "../../support/until.ts";
 
@@ -222,6 +224,18 @@ for (const [kind, start] of [
         stderr: expect.stringContaining(`the server at ${waiting.address}`),
       });
       expect(await list()).toBe("invoices\t0\t13\norders\t0\t3\nrefunds\t2\t4\n");
+    });
+
+    test("the manual's steps print what it shows", async () => {
+      const { run, serve } = open("manual");
+      const server = await serve("--init");
+      await withClient(server, (client) => client.getSeq("invoices", 5));
+      await server.stop();
+      const { stdout, stderr } = await run("recover");
+      expectShownOutput("store-rollback", "tsoracle recover\n", stdout + stderr);
+      const list = writeList(readBlock("store-rollback", "key,next"), "");
+      const recovered = await run("recover", "--sequences", list);
+      expectShownOutput("store-rollback", "tsoracle recover --sequences", recovered.stdout);
     });
 
     test("a missing state needs a list, which later runs can only raise", async () => {

@@ -287,6 +287,8 @@ class Run {
   }
 
   #run(batches: readonly Batch[], obstacle: Obstacle, parts: number): Round {
+    // The leader builds on no round that changes the catalog, as a growing feed does.
+    if (this.#inFlight.some(({ round }) => round?.catalog !== undefined)) this.#apply();
     this.#rounds += 1;
     const timestamp = BigInt(1_000 * this.#rounds);
     const heldBytes = findHeld(this.#leader.machine.state.tables)?.bytes ?? 0;

@@ -139,8 +139,9 @@ class Readers {
   ): Promise<void> {
     for (const [index, { canRebuild, from }] of this.#setup.consumers.entries()) {
       const cursor = findHead(this.#feed);
-      if (from === at)
+      if (from === at) {
         this.#consumers.push({ name: `${index}`, canRebuild, cursor, stored: undefined });
+      }
     }
     this.#runRound(counts);
     this.#apply(applies);

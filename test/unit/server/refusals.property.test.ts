@@ -144,8 +144,9 @@ property(
       const all: Sent[] = [];
       const select = ({ age, type, blocks }: Drawn): Sent => {
         const earlier = age === undefined ? undefined : all.at(-1 - age);
-        if (earlier === undefined)
+        if (earlier === undefined) {
           all.push({ type, blocks, serial: all.length + 1, refusals: new Set() });
+        }
         return earlier ?? all.at(-1) ?? assert.fail();
       };
 

@@ -25,7 +25,9 @@ describe.each([
   const rows = [...section.matchAll(/^\| `([^`]+)` *\| (.+?) *\| (.+?) *\|$/gm)];
 
   test("name the same packages, once each", () => {
-    expect(rows.map(([, name]) => name)).toEqual(Object.keys(versions));
+    const [others = ""] = /^The other tools.*?\n\n/ms.exec(section) ?? [];
+    const names = [...rows, ...others.matchAll(/`([^`]+)`/g)].map(([, name]) => name);
+    expect(names.toSorted()).toEqual(Object.keys(versions).toSorted());
   });
 
   test("agree with the licence of each installed package", () => {

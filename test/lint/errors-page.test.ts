@@ -25,7 +25,8 @@ test("every code in docs/reference/errors.md is parsed, and has a cause and advi
   }
 });
 
-test("docs/reference/status.md has one row for each code of a finding", () => {
+test("docs/reference/status.md lists each code of a finding once", () => {
   const [, tables = ""] = readFile("docs/reference/status.md").split("## Codes");
-  expect(tables.match(/(?<=^\| `)[a-z-]+/gm)?.toSorted()).toEqual(FINDING_CODES);
+  const firstCells = tables.match(/(?<=^\| )`[^|]+/gm)?.join() ?? "";
+  expect(firstCells.match(/[a-z-]+/g)?.toSorted()).toEqual(FINDING_CODES);
 });

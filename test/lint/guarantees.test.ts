@@ -30,10 +30,12 @@ describe("docs/internals/guarantee-tests.md", () => {
     for (const filter of filters) expect(selectMutants([filter]), filter).not.toEqual([]);
   });
 
-  test.each(rows)("%s", (_title, _reason, properties = "", tests = "") => {
+  test.each(rows)("%s", (_title, _reason, properties = "") => {
     expect(properties, "the row names a property, or says why it has none").toMatch(/^`|^None: ./);
-    for (const file of listFiles(properties)) expect(propertyFiles).toContain(file);
-    const files = [...listFiles(properties), ...listFiles(tests)];
+    const files = listFiles(properties);
+    if (!properties.startsWith("None")) {
+      expect(propertyFiles).toEqual(expect.arrayContaining(files));
+    }
     expect(files.length, "the row lists its tests").toBeGreaterThan(0);
     for (const file of files) expect(existsSync(new URL(file, root)), file).toBe(true);
   });

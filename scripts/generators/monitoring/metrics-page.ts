@@ -1,3 +1,4 @@
+import { PROCESS_SERIES } from "../../../src/server/monitoring/metrics/process-series.ts";
 import { RUST_SERIES } from "../../../src/server/monitoring/metrics/rust-series.ts";
 import { METRICS } from "../../../src/server/monitoring/metrics/series.ts";
 import { ALERTS } from "./alerts.ts";
@@ -13,11 +14,11 @@ them up, see [Monitoring](../operations/monitoring.md). The client has
 ## Metrics
 
 A server omits series that do not apply to it. For example, only cluster nodes export the log and
-peer metrics. Metrics of type \`untyped\` are counters whose names do not follow the Prometheus
-naming convention for counters.
+peer metrics. In this table, a name that ends in \`_total\` is a counter, and one that ends in
+\`_duration_seconds\` is a histogram. The event loop's delay is a summary, and the rest are gauges.
 
-| Name and labels | Type | Description |
-|---|---|---|
+| Name and labels | Description |
+|---|---|
 `;
 
 const RUST_METRICS = `
@@ -56,12 +57,16 @@ and is sent with the alert. A \`critical\` alert means that requests are failing
 return wrong results. A \`warning\` can wait until working hours.
 `;
 
+/** These have the names and meanings of Prometheus's client libraries. */
+const STANDARD_SERIES = PROCESS_SERIES.filter(({ name }) => !name.startsWith("tsoracle_"));
+
 export function metricsPage(): string {
   return [
     INTRODUCTION,
-    ...METRICS.filter((series) => !RUST_SERIES.includes(series)).map(
-      ({ name, type, labels = [], help }) => row(renderSeries(name, labels), type, help),
+    ...METRICS.filter((series) => ![...RUST_SERIES, ...STANDARD_SERIES].includes(series)).map(
+      ({ name, labels = [], help }) => row(renderSeries(name, labels), help),
     ),
+    `\nThese standard metrics describe the process:\n\n${listNames(STANDARD_SERIES)}`,
     RUST_METRICS,
     listNames(RUST_SERIES),
     NOTES,

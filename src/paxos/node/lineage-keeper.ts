@@ -51,7 +51,7 @@ export class LineageKeeper {
     const written = this.#written.then(write).catch((error: unknown) => {
       this.#options.logger.warn(
         { event: "lineage-not-stored", error: messageOf(error) },
-        "cannot store information about a cluster recovery",
+        "cannot record a cluster recovery, so check this node's disk. If the node stops as superseded, keep it from restarting, because it could repeat numbers",
       );
       return undefined;
     });

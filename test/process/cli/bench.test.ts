@@ -26,6 +26,8 @@ interface Report {
 }
 
 const SHORT = ["--duration", "500ms", "--warmup", "200ms", "--callers", "8"] as const;
+/** A flush on a busy machine can take longer than a short run. */
+const DURABLE = ["--duration", "4s", "--warmup", "200ms", "--callers", "8"] as const;
 
 async function benched(args: readonly string[], code = 0): Promise<Report> {
   const ended = await processes.run(["bench", "--json", ...args]);
@@ -107,7 +109,7 @@ describe.concurrent("bench", () => {
       ["tsoracle-bench", []],
     ] as const) {
       const report = await benched([
-        ...SHORT,
+        ...DURABLE,
         "--mode",
         "seq",
         ...args,

@@ -16,7 +16,7 @@ export interface LanesOptions {
   readonly timers: Timers;
   readonly handle: (item: StoredItem) => Promise<void>;
   readonly onFailure: (change: PendingChange, thrown: unknown, delayMs: number) => void;
-  /** Whether a failed change should still be retried. If not, the lanes stop. */
+  /** Whether the oldest change should still be retried. If not, the lanes stop. */
   readonly mayRetry: () => boolean;
   /** Called when all changes through `cursor` have finished. */
   readonly onAdvance: (cursor: string) => void;
@@ -134,7 +134,9 @@ export class Lanes {
       if (this.signal.aborted) return;
       change.backoff ??= new Backoff(RETRY);
       const delayMs = change.backoff.next();
-      const resume = (): void => (mayRetry() ? this.#enqueue(change) : this.stop());
+      // A stop for a later change could let the cursor advance, and finished changes would repeat.
+      const resume = (): void =>
+        change !== this.#window[0] || mayRetry() ? this.#enqueue(change) : this.stop();
       change.stopTimer = timers.after(delayMs, resume);
       onFailure(change, thrown, delayMs);
     } finally {

@@ -148,6 +148,8 @@ export class KeyedConsumer {
   /** Lets the changes of customer 0 get stuck until `resume`, and checks that later ones pass. */
   async stick(how: "fails" | "is slow"): Promise<void> {
     await this.catchUp();
+    // Nothing may pass a change whose key is unknown.
+    this.keyFailures = 0;
     this.#stuck = how;
     const leader = await this.#cluster.serves();
     await Promise.all([this.order(leader, 0), this.order(leader, 0)]);

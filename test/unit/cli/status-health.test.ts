@@ -497,6 +497,19 @@ test("a node without data is told to join while another leads, and never to foun
   expect(reportLines(report).join("\n")).not.toMatch(/restor|recover|tsoracle init/);
 });
 
+test("voters without data do not count towards an election", () => {
+  const log = { clusterId: undefined, role: LogStatus_Role.ROLE_FORMING, members: [], peers: [] };
+  const withoutMajority = expect.stringMatching(/^down: .*1 of 3 .*data.* 2 /);
+  const summarise = (...nodes: NodeResponse[]) => readCluster(nodes).summary;
+  expect(summarise(node(1), node(2, { log }), node(3, { log }))).toEqual(withoutMajority);
+  expect(summarise(node(1, { cut: { 2: "gone" } }), silent(2), node(3, { log }))).toEqual(
+    withoutMajority,
+  );
+  expect(summarise(node(1), node(2), node(3, { log }))).toBe(
+    summarise(...NODES.map((id) => node(id))),
+  );
+});
+
 test("a node that loads its data is out of sync, but does not claim that the cluster is unformed", () => {
   const work = [{ type: SnapshotWork_Type.TYPE_RESTORING, slot: 9n, bytes: 5n }];
   const loading = node(3, { log: { role: LogStatus_Role.ROLE_FORMING, members: [], work } });

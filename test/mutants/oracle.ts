@@ -298,8 +298,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: `${RULES}lease-index.ts`,
-        find: "this.#byBound.set(lease, 1);",
-        replace: "if (lease.supersededBy === undefined) this.#byBound.set(lease, 1);",
+        find: "this.#byBound.set(lease, true);",
+        replace: "if (lease.supersededBy === undefined) this.#byBound.set(lease, true);",
       },
     ],
     tests: ["test/unit/oracle/lease.test.ts"],

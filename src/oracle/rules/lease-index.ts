@@ -27,8 +27,10 @@ const createIndex = <K, V>(compare: (a: K, b: K) => number) => createTree<K, V>(
 
 export class LeaseIndex {
   readonly #byId = createIndex<number, Lease>((a, b) => a - b);
-  readonly #byBound = createIndex<Lease, 1>((a, b) => a.bound - b.bound || a.id - b.id);
-  readonly #byEnd = createIndex<Lease, 1>((a, b) => a.expiresAtMs - b.expiresAtMs || a.id - b.id);
+  readonly #byBound = createIndex<Lease, true>((a, b) => a.bound - b.bound || a.id - b.id);
+  readonly #byEnd = createIndex<Lease, true>(
+    (a, b) => a.expiresAtMs - b.expiresAtMs || a.id - b.id,
+  );
   readonly #supersededByHolder = new Map<string, Set<Lease>>();
 
   /** Infinite without leases. */
@@ -57,8 +59,8 @@ export class LeaseIndex {
   set(lease: Lease): void {
     this.delete(lease.id);
     this.#byId.set(lease.id, lease);
-    this.#byBound.set(lease, 1);
-    this.#byEnd.set(lease, 1);
+    this.#byBound.set(lease, true);
+    this.#byEnd.set(lease, true);
     if (lease.supersededBy === undefined) return;
     const key = decodeLatin1(lease.holder);
     this.#supersededByHolder.set(key, (this.#supersededByHolder.get(key) ?? new Set()).add(lease));

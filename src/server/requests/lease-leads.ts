@@ -18,7 +18,13 @@ interface WantedLease {
 }
 
 /** Acquisitions that wait until the last of them is due, to share a wake-up and a commit. */
-type DelayedGroup = { room: number; dueAt: number; ended?: Promise<void> };
+interface DelayedGroup {
+  /** How many more acquisitions may join. */
+  room: number;
+  dueAt: number;
+  ended?: Promise<void>;
+}
+
 /** A full group delays its first member by a further 70 ms. */
 const GROUP_SIZE_MAX = 64;
 

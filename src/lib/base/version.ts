@@ -1,2 +1,2 @@
 /** `npm version` copies this from package.json. */
-export const VERSION = "0.12.0";
+export const VERSION = "0.13.0";
